@@ -23,7 +23,7 @@ pub struct KnownObjects {
 }
 
 impl KnownObjects {
-    /// From all entries of the cold tier, in every state, and the objects that several segments name.
+    /// From all remote entries, in every state, and the objects that several segments name.
     pub fn new<'a>(
         entries: impl Iterator<Item = &'a RemoteLogSegmentMetadata>,
         shared: impl Iterator<Item = &'a ObjectName>,
@@ -74,7 +74,8 @@ impl KnownObjects {
             || self.purging.contains(&key.partition.topic_id)
     }
 
-    /// The entries whose pages may name it, the nearest first. A page may hold segments behind its end, where another history was cut.
+    /// The entries whose pages may name the object, the nearest first. After a truncation, a page
+    /// may hold segments beyond its entry's end.
     pub fn pages_about(&self, key: &ObjectKey) -> impl Iterator<Item = &RemoteLogSegmentMetadata> {
         let pages = self.pages.get(&key.partition).into_iter().flatten().rev();
         pages.filter(|entry| entry.base_offset <= key.base_offset)

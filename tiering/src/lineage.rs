@@ -1,12 +1,13 @@
-//! Compares a replica's log with the segments that the cold tier holds of it, by leader epoch (KIP-101, KIP-405). Pure.
+//! Compares a replica's log with its remote segments by leader epoch (KIP-101, KIP-405). Pure.
 //!
-//! Offsets alone do not identify records. After an unclean election, a lost disk or the power loss of an unflushed
-//! topic, a leader's log can end below the cold tier's end, and its next records would get offsets that the tier has
-//! assigned already. So every use of remote segments first asks where their epochs agree with the log's:
+//! Offsets alone do not identify records. After an unclean election, a lost disk or the power loss
+//! of an unflushed topic, a leader's log can end below its remote segments, and its next records
+//! would get offsets that those segments have already. So every use of remote segments first checks
+//! where their epochs agree with the log's:
 //!
 //! * [`compare`]: where a leader's log and its tier differ; [`crate::reconciliation`] decides what follows from that;
 //! * [`agreed_end_offset`]: the offset up to which local segments count as copied;
-//! * [`holder`]: the segment that may answer for an offset.
+//! * [`holder`]: the segment that may serve an offset.
 //!
 //! An epoch has one leader, which assigns each offset once. So equal epochs at an offset mean equal records.
 
@@ -27,7 +28,7 @@ pub struct LocalLog<'a> {
     pub end_offset: Offset,
 }
 
-/// The repair that makes a leader's log and its cold tier one log.
+/// The repair that makes a leader's log and its remote segments one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     /// No repair is needed.
@@ -82,8 +83,8 @@ fn first_difference(segment: &RemoteLogSegmentMetadata, local: &LocalLog<'_>) ->
     EpochStart::first_difference(&segment.segment_leader_epochs, local.lineage, from, end)
 }
 
-/// The end (exclusive) up to which the cold tier holds this log's records; 0 if it holds none. A local segment counts
-/// as copied if it ends there or below.
+/// The end (exclusive) up to which remote segments hold this log's records; 0 if they hold none. A
+/// local segment counts as copied if it ends there or below.
 pub fn agreed_end_offset<'a>(
     readable: impl IntoIterator<Item = &'a RemoteLogSegmentMetadata>,
     local: &LocalLog<'_>,
@@ -99,8 +100,9 @@ pub fn agreed_end_offset<'a>(
     end.min(parted)
 }
 
-/// The segment that may answer for `offset`, and up to where (exclusive) it may: the newest copy whose epoch there is the
-/// log's. `segments` are readable and sorted by base offset.
+/// The segment that may serve `offset`, and the end (exclusive) of the offsets that it may serve.
+/// It is the newest copy whose epoch at `offset` is the log's. `segments` are readable and sorted
+/// by base offset.
 pub fn holder<'a>(
     readable: impl DoubleEndedIterator<Item = &'a RemoteLogSegmentMetadata>,
     offset: Offset,

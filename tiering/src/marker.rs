@@ -157,10 +157,10 @@ pub async fn read_marker(store: &RemoteStore) -> Result<Option<StoreMarker>, Mar
         return Ok(None);
     };
     if one_line(&marker.cluster_id) != marker.cluster_id {
-        return Err(damaged(&key, "its cluster id is none"));
+        return Err(corrupt(&key, "its cluster id is none"));
     }
     if marker.format != FORMAT {
-        return Err(damaged(&key, format!("format {}", marker.format)));
+        return Err(corrupt(&key, format!("format {}", marker.format)));
     }
     Ok(Some(marker))
 }
@@ -176,10 +176,10 @@ async fn read_generation(store: &RemoteStore) -> Result<Generation, MarkerError>
     match read_json(store, &key).await? {
         None => Ok(Generation::default()),
         Some(GenerationObject { format, .. }) if format != FORMAT => {
-            Err(damaged(&key, format!("format {format}")))
+            Err(corrupt(&key, format!("format {format}")))
         }
         Some(GenerationObject { number, .. }) if number > MAX_GENERATION => {
-            Err(damaged(&key, format!("generation {number}")))
+            Err(corrupt(&key, format!("generation {number}")))
         }
         Some(GenerationObject { number, id, .. }) => Ok(Generation { number, id }),
     }
@@ -280,11 +280,11 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
         Err(error) => return Err(failed(key, error)),
     };
     if found.meta.size > MAX_BYTES {
-        return Err(damaged(key, format!("{} bytes", found.meta.size)));
+        return Err(corrupt(key, format!("{} bytes", found.meta.size)));
     }
     let bytes = found.bytes().await.map_err(|e| failed(key, e))?;
     let parsed = serde_json::from_slice(&bytes);
-    parsed.map(Some).map_err(|e| damaged(key, e.to_string()))
+    parsed.map(Some).map_err(|e| corrupt(key, e.to_string()))
 }
 
 pub(crate) async fn write_json(
@@ -292,7 +292,7 @@ pub(crate) async fn write_json(
     key: &Path,
     value: &impl Serialize,
 ) -> Result<(), MarkerError> {
-    let text = serde_json::to_vec(value).map_err(|e| damaged(key, e.to_string()))?;
+    let text = serde_json::to_vec(value).map_err(|e| corrupt(key, e.to_string()))?;
     let put = store.put_small(key, text.into()).await;
     put.map_err(|e| failed(key, e))
 }
@@ -302,7 +302,7 @@ pub(crate) fn failed(key: &Path, source: object_store::Error) -> MarkerError {
     MarkerError::Store { key, source }
 }
 
-fn damaged(key: &Path, reason: impl Into<String>) -> MarkerError {
+fn corrupt(key: &Path, reason: impl Into<String>) -> MarkerError {
     MarkerError::Damaged {
         key: key.to_string(),
         reason: reason.into(),

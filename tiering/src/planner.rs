@@ -1,6 +1,6 @@
 //! Plans for a partition's segments, as pure functions of what is known. Nothing here acts.
 //!
-//! "Unknown" is a value of its own: where the state of the cold tier is not known, no plan deletes anything.
+//! "Unknown" is a value of its own: while the remote state is unknown, no plan deletes anything.
 
 use std::ops::Range;
 
@@ -35,7 +35,7 @@ pub struct TierRules {
     pub copy_lag_bytes: i64,
 }
 
-/// A wish: this segment should be copied next.
+/// The segment that should be copied next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyPlan {
     pub base_offset: Offset,
@@ -115,7 +115,7 @@ pub fn cleaned_limit(
 
 /// The new local log start, if local segments may go: they exceed local retention *and* their copies are committed.
 ///
-/// `highest_remote_offset` is `None` while the state of the cold tier is unknown.
+/// `highest_remote_offset` is `None` while the remote state is unknown.
 pub fn plan_local_retention(
     sealed: &[LocalSegment],
     active_bytes: u64,

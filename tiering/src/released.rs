@@ -26,14 +26,19 @@ use crate::read::cache::{ChunkCache, DiskCache};
 use crate::read::streams::{RemoteFetch, RemoteStreams};
 use crate::side::{ChunkRange, SectionKind, SideObject, partition_point, u32_at};
 use crate::store::{ObjectError, RemoteStore, RemoteStoreConfig, StoreError};
+use crate::upload::CopyMemory;
 
 pub use crate::backup::restore_point::{
     TailBundleId as BundleId, list_tail_bundles as list_bundles,
     unneeded_tail_bundles as unneeded_bundles,
 };
 pub use crate::orphans::{
-    Orphan, Orphans, SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
+    Orphan, OrphanScanError as SweepError, OrphanScanMode as SweepMode,
+    OrphanScanReport as SweepReport, OrphanScanRules as SweepRules, Orphans, find_orphans,
+    remove_orphans,
 };
+pub use crate::ownership::PrefixRejection as PrefixRefusal;
+pub use crate::upload::MemoryReservation as Room;
 
 fn with_text_error<T>(result: Result<T, impl ToString>) -> Result<T, String> {
     result.map_err(|error| error.to_string())
@@ -140,6 +145,11 @@ impl ChunkCache {
 }
 
 impl DiskCache {
+    /// Whether a chunk is missing that fits without taking the place of another.
+    pub fn has_room_for(&self, key: (RemoteLogSegmentId, u64), bytes: u64) -> bool {
+        self.has_space_for(key, bytes)
+    }
+
     /// As [`Self::respect_reserves`], with one reserve for all directories.
     pub fn respect_reserve<'a>(
         &self,
@@ -247,5 +257,12 @@ impl PriceSheet {
 impl WhatIf {
     pub fn parse(text: &str) -> Result<Self, String> {
         with_text_error(Self::from_pairs(text))
+    }
+}
+
+impl CopyMemory {
+    /// Waits until `bytes` may be held. First come, first served.
+    pub async fn room(&self, bytes: u64) -> Room {
+        self.reserve(bytes).await
     }
 }

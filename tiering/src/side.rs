@@ -7,8 +7,8 @@
 //! | 16 each | kind u32, offset u32, length u32, CRC-32C u32 |
 //! | … | the sections |
 //!
-//! A reader ignores kinds that it does not know and refuses another magic. The CRC of the whole object is in the
-//! quorum's metadata; the one of each section names what is damaged.
+//! A reader ignores kinds that it does not know, and rejects another magic. The CRC of the whole
+//! object is in the quorum's metadata. The CRC of each section shows which one is corrupt.
 
 mod head;
 mod index;
@@ -187,10 +187,10 @@ impl SideObject {
 
     /// The segment's own metadata.
     pub fn segment(&self) -> Result<RemoteLogSegmentMetadata, SideError> {
-        let damaged = SideError::Section(SectionKind::Segment as u32);
+        let corrupt = SideError::Section(SectionKind::Segment as u32);
         let section = self.section(SectionKind::Segment);
         let segment = section.and_then(|cbor| minicbor::decode(&cbor).ok());
-        segment.ok_or(damaged)
+        segment.ok_or(corrupt)
     }
 
     pub fn chunk_checksum(&self, chunk: u64) -> Option<u32> {
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn sections_come_back_and_indexes_answer() {
+    fn sections_come_back_and_indexes_find_positions() {
         let bytes = object();
         let side = SideObject::decode(&bytes, bytes.len() as u64, crc32c(&bytes)).unwrap();
         assert_eq!(
@@ -343,7 +343,8 @@ mod tests {
         }
     }
 
-    /// Invariant 9: sections of any bytes, and any damage under a checksum that fits, are an error or an answer.
+    /// Invariant 9: arbitrary sections, and any corruption under a valid checksum, never cause a
+    /// panic.
     #[test]
     fn no_bytes_of_a_side_object_panic() {
         let mut state = 0x2545_f491_4f6c_dd1d_u64;
@@ -377,14 +378,14 @@ mod tests {
                 .section(SectionKind::ChunkChecksums, bytes(20))
                 .build();
             read += u32::from(ask(&object));
-            let mut damaged = object.to_vec();
-            let at = below(damaged.len());
+            let mut corrupt = object.to_vec();
+            let at = below(corrupt.len());
             if below(2) == 0 {
-                damaged.truncate(at);
+                corrupt.truncate(at);
             } else {
-                damaged[at] ^= 1 << below(8);
+                corrupt[at] ^= 1 << below(8);
             }
-            ask(&damaged.into());
+            ask(&corrupt.into());
         }
         assert!(read > 100, "{read} read");
     }

@@ -192,9 +192,11 @@ impl RemoteLogManager {
         image: &ClusterImage,
         batch: Vec<Garbage>,
     ) -> Vec<CollectError> {
-        let refusals = self.confirm_stores(&batch).await;
-        let refusal = |garbage: &Garbage| {
-            let (_, error) = refusals.iter().find(|(id, _)| lies_in(garbage, *id))?;
+        let ownership_errors = self.confirm_stores(&batch).await;
+        let ownership_error = |garbage: &Garbage| {
+            let (_, error) = ownership_errors
+                .iter()
+                .find(|(id, _)| lies_in(garbage, *id))?;
             Some(CollectError::Ownership(error.clone()))
         };
         let mut results = Vec::new();
@@ -202,7 +204,7 @@ impl RemoteLogManager {
         let mut topics = Vec::new();
         let mut bundles = Vec::new();
         for garbage in batch {
-            match (refusal(&garbage), garbage) {
+            match (ownership_error(&garbage), garbage) {
                 (Some(error), garbage) => results.push((garbage, Err(error))),
                 (None, Garbage::Entry(entry)) => entries.push(entry),
                 (None, Garbage::Bundle(bundle)) => match self.remove_staged(&bundle).await {
@@ -257,15 +259,15 @@ impl RemoteLogManager {
 
     /// Asks, after the garbage was chosen, whether its stores still belong to this quorum. Returns those that may not.
     async fn confirm_stores(&self, batch: &[Garbage]) -> Vec<(Option<&str>, Arc<OwnershipError>)> {
-        let mut refusals = Vec::new();
+        let mut ownership_errors = Vec::new();
         let mut stores: Vec<_> = self.tier.store.all().collect();
         stores.retain(|(id, _)| batch.iter().any(|garbage| lies_in(garbage, *id)));
         for (id, store) in stores {
             if let Err(error) = confirmed_image(store, id, &self.node.quorum).await {
-                refusals.push((id, Arc::new(error)));
+                ownership_errors.push((id, Arc::new(error)));
             }
         }
-        refusals
+        ownership_errors
     }
 
     async fn purge(&self, image: &ClusterImage, id: TopicId) -> Result<(), CollectError> {

@@ -1,4 +1,5 @@
-//! Opening the cold tier at start: the store, whose the prefix is, the cache.
+//! Opens tiered storage at the start: connects the stores, checks who owns each prefix, and opens
+//! the cache.
 //!
 //! The start waits a few seconds for the verdict on each store, so that wrong settings end it with a
 //! clear error. A slower store is checked while the broker serves its local logs.
@@ -34,7 +35,7 @@ use crate::{Tier, switched_off};
 /// How long a start waits for stores that are slow but have not failed.
 const START_WAIT: Duration = Duration::from_secs(5);
 
-/// The reasons for which the cold tier does not open.
+/// The reasons for which tiered storage does not open.
 #[derive(Debug, Error)]
 pub enum OpenTierError {
     #[error(transparent)]
@@ -72,16 +73,16 @@ impl PrefixKeepers {
     }
 }
 
-/// Opens the cold tier. While the tier has no data, the broker waits for a store that fails, and any
-/// lasting error ends the start. Once the tier has data, only the prefix of another quorum ends the
-/// start, because appends and hot reads do not need the store.
+/// Opens tiered storage. While the bucket has no data, the broker waits for a store that fails, and
+/// any lasting error ends the start. Once the bucket has data, only the prefix of another quorum
+/// ends the start, because appends and local reads do not need the store.
 pub async fn open_tier(
     settings: &Settings,
     config: &BrokerConfig,
     quorum: &Arc<Quorum>,
 ) -> Result<(Option<Arc<Tier>>, PrefixKeepers), OpenTierError> {
     if settings.remote.is_none() {
-        return match switched_off::refusal(&quorum.image()) {
+        return match switched_off::start_error(&quorum.image()) {
             Some(reason) => Err(OpenTierError::TieredTopics(reason)),
             None => Ok((None, PrefixKeepers::default())),
         };

@@ -13,7 +13,8 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::known::KnownObjects;
 use strandline_tiering::meter::as_check;
 use strandline_tiering::orphans::{
-    SweepError, SweepMode, SweepReport, SweepRules, find_orphans, remove_orphans,
+    OrphanScanError, OrphanScanMode, OrphanScanReport, OrphanScanRules, find_orphans,
+    remove_orphans,
 };
 use strandline_tiering::ownership::Purpose;
 use thiserror::Error;
@@ -22,7 +23,7 @@ use crate::ownership::{OwnershipError, confirmed_image, recheck};
 use crate::{Fault, Recovery, RecoveryError, Tier};
 
 /// Above this share of all objects, only [`OrphanRequest::ForceRemove`] removes orphans.
-const SWEEP_MAX_SHARE: f64 = 0.5;
+const MAX_ORPHAN_SHARE: f64 = 0.5;
 
 /// The treatment of the orphans that are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub enum OrphanRequest {
 #[derive(Debug, Serialize)]
 pub struct OrphanReport {
     #[serde(flatten)]
-    sweep: SweepReport,
+    scan: OrphanScanReport,
     /// Places that were not listed, because the broker does not know them to be its quorum's.
     not_owned: Vec<String>,
     /// The reason for each of these places.
@@ -56,7 +57,7 @@ pub enum OrphanError {
     #[error("the prefix is not known to belong to this cluster")]
     NotOwned,
     #[error(transparent)]
-    Sweep(#[from] SweepError),
+    Sweep(#[from] OrphanScanError),
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
     #[error("objects that the listing lacks were not checked: {0}")]
@@ -103,14 +104,14 @@ impl Task for OrphanCount {
             return Ok(());
         }
         let began = Instant::now();
-        let OrphanReport { sweep, .. } =
+        let OrphanReport { scan, .. } =
             look_for_orphans(&self.recovery, OrphanRequest::Report).await?;
         self.listed = Some(began);
-        if sweep.orphans > 0 || sweep.open_uploads > 0 {
+        if scan.orphans > 0 || scan.open_uploads > 0 {
             tracing::warn!(
-                orphans = sweep.orphans,
-                bytes = sweep.orphan_bytes,
-                open_uploads = sweep.open_uploads,
+                orphans = scan.orphans,
+                bytes = scan.orphan_bytes,
+                open_uploads = scan.open_uploads,
                 "the bucket has objects that no metadata name; they stay until `strandline tier orphans --delete`"
             );
         }
@@ -132,21 +133,21 @@ pub async fn look_for_orphans(
     let grace_key = keys::STRANDLINE_REMOTE_ORPHAN_GRACE_MS;
     let grace = node.config().number_of(grace_key).max(60_000) as u64;
     let (mode, max_share) = match request {
-        OrphanRequest::Report => (SweepMode::DryRun, SWEEP_MAX_SHARE),
-        OrphanRequest::Remove => (SweepMode::Delete, SWEEP_MAX_SHARE),
-        OrphanRequest::ForceRemove => (SweepMode::Delete, 1.0),
+        OrphanRequest::Report => (OrphanScanMode::DryRun, MAX_ORPHAN_SHARE),
+        OrphanRequest::Remove => (OrphanScanMode::Delete, MAX_ORPHAN_SHARE),
+        OrphanRequest::ForceRemove => (OrphanScanMode::Delete, 1.0),
     };
-    let rules = SweepRules {
+    let rules = OrphanScanRules {
         mode,
         grace: Duration::from_millis(grace),
         max_share,
     };
     let image = match mode {
-        SweepMode::DryRun => node.quorum.image(),
-        SweepMode::Delete if node.quorum.image().recovery().pauses_retention() => {
+        OrphanScanMode::DryRun => node.quorum.image(),
+        OrphanScanMode::Delete if node.quorum.image().recovery().pauses_retention() => {
             return Err(OrphanError::Restoring);
         }
-        SweepMode::Delete => confirm_all(node, tier).await?,
+        OrphanScanMode::Delete => confirm_all(node, tier).await?,
     };
     let stores = tier.store.all();
     let (not_owned, not_owned_reasons) = stores
@@ -161,14 +162,14 @@ pub async fn look_for_orphans(
         &rules,
         SystemTime::now(),
     ));
-    let (mut sweep, orphans) = as_check(finding).await?;
+    let (mut scan, orphans) = as_check(finding).await?;
     let faults = as_check(Box::pin(recovery.check_suspects(orphans.suspects()))).await?;
-    let mut left = (sweep.orphans, sweep.orphan_bytes);
-    if mode == SweepMode::Delete {
+    let mut left = (scan.orphans, scan.orphan_bytes);
+    if mode == OrphanScanMode::Delete {
         let known = KnownObjects::of(confirm_all(node, tier).await?);
-        sweep.deleted = remove_orphans(&tier.store, cache, orphans, &known).await?;
-        let deleted = sweep.deleted;
-        let bytes = sweep.orphan_bytes;
+        scan.deleted = remove_orphans(&tier.store, cache, orphans, &known).await?;
+        let deleted = scan.deleted;
+        let bytes = scan.orphan_bytes;
         tracing::warn!(deleted, bytes, "an operator has deleted orphans");
         left = (0, 0);
     }
@@ -176,7 +177,7 @@ pub async fn look_for_orphans(
     metrics.orphan_objects.store(left.0, Ordering::Relaxed);
     metrics.orphan_bytes.store(left.1, Ordering::Relaxed);
     Ok(OrphanReport {
-        sweep,
+        scan,
         not_owned,
         not_owned_reasons,
         faults,

@@ -178,11 +178,11 @@ pub(crate) async fn check(
                 }
                 return Ok(image);
             }
-            Effect::Refuse(refusal) => {
+            Effect::Refuse(rejection) => {
                 return Err(OwnershipError::Refused {
                     setting: store_setting(id, "url"),
                     place: place.to_owned(),
-                    reason: refusal.to_string(),
+                    reason: rejection.to_string(),
                 });
             }
         };

@@ -17,13 +17,13 @@ use tokio::time::{Instant, sleep};
 use crate::opening::OpenTierError;
 use crate::ownership::{OwnershipError, check, confirmed_image, published_listeners};
 
-/// The pause between attempts to reach an object store that does not answer at the first start.
+/// The pause between attempts to reach an object store that does not respond at the first start.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
 /// Longer than the interval at which rotated keys are read from their files.
 const ROTATION_PAUSE: Duration = Duration::from_secs(3);
 /// The pause after a failure doubles up to this.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// The same after a refusal, which only an operator can resolve and which may cost a listing.
+/// The pause after a conflict, which only an operator can resolve and which may cost a listing.
 const MAX_REFUSED_BACKOFF: Duration = Duration::from_secs(600);
 /// Changes of the metadata within this time are handled together.
 const GATHER: Duration = Duration::from_millis(100);
@@ -69,7 +69,7 @@ impl PrefixKeeper {
             self.open_unused().await
         };
         let unreported = match outcome {
-            Err(error) if is_used && !is_refusal(&error) => {
+            Err(error) if is_used && !is_conflict(&error) => {
                 self.note_obstacle(&error);
                 let _ = first.send(Ok(()));
                 Err(error)
@@ -142,14 +142,14 @@ impl PrefixKeeper {
         Ok(())
     }
 
-    /// A refusal does not wait for the probe. Uploads do: until the probe has found a checksum that
-    /// the store verifies, each upload would be read back.
+    /// A conflict is reported without waiting for the probe. Uploads wait: until the probe has
+    /// found a checksum that the store verifies, each upload would be read back.
     async fn reopen(&self) -> Result<(), OpenTierError> {
         self.find_prefix().await?;
         let checked = self.check().await.map_err(OpenTierError::from);
         // The probe of a failing store takes long.
         let checked = checked.inspect_err(|error| self.note_obstacle(error));
-        if !checked.as_ref().is_err_and(is_refusal)
+        if !checked.as_ref().is_err_and(is_conflict)
             && !self.is_probed.load(Ordering::Relaxed)
             && let Err(error) = self.prepare().await
         {
@@ -216,7 +216,7 @@ impl PrefixKeeper {
                 self.report(&error);
                 // An undo may give the prefix back at any time.
                 let is_fenced = self.quorum.image().recovery().state.superseded_by.is_some();
-                let most = if is_refusal(&error) && !is_fenced {
+                let most = if is_conflict(&error) && !is_fenced {
                     MAX_REFUSED_BACKOFF
                 } else {
                     MAX_BACKOFF
@@ -259,7 +259,7 @@ impl PrefixKeeper {
                 self.store.learn_proof().await;
                 probed_at = Instant::now();
             }
-            // The time-out serves the probe, and a refusal that has left no record.
+            // The timeout serves the probe, and a conflict that has left no record.
             let _ = tokio::time::timeout(MAX_BACKOFF, images.changed()).await;
             sleep(GATHER).await;
         }
@@ -288,10 +288,10 @@ impl PrefixKeeper {
         history.map_or(0, |history| history.current.number)
     }
 
-    /// Only a refusal says anything about the owner of the prefix.
+    /// Only a conflict shows that the prefix has another owner.
     fn note_obstacle(&self, error: &OpenTierError) {
         let place = self.store.place();
-        if is_refusal(error) {
+        if is_conflict(error) {
             self.store.clear_owned();
         } else if is_of_store(error) && is_transient(error) {
             let reason = format!("the object store {place} is unavailable: {error}");
@@ -335,7 +335,7 @@ fn is_denial(error: &OpenTierError) -> bool {
     is_of_store(error) && !is_transient(error)
 }
 
-fn is_refusal(error: &OpenTierError) -> bool {
+fn is_conflict(error: &OpenTierError) -> bool {
     matches!(
         error,
         OpenTierError::Ownership(OwnershipError::Refused { .. })

@@ -133,8 +133,8 @@ impl RelayStats {
         notes.retain(|_, (_, at)| at.elapsed() < NOTE_LIFETIME);
         let is_client = |subject: &Subject| matches!(subject, Subject::Client(_));
         let is_full = notes.keys().filter(|known| is_client(known)).count() >= MAX_CLIENT_NOTES;
-        let has_room = !is_full || !is_client(&subject) || notes.contains_key(&subject);
-        has_room && notes.insert(subject, (text, Instant::now())).is_none()
+        let has_space = !is_full || !is_client(&subject) || notes.contains_key(&subject);
+        has_space && notes.insert(subject, (text, Instant::now())).is_none()
     }
 
     pub(crate) fn notes(&self) -> Vec<String> {

@@ -11,7 +11,7 @@ use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{Observation, Role, Sealed, Step};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicPartition};
 
-/// One partition's cold tier, as an operator sees it.
+/// The tiered storage of one partition, as an operator sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PartitionTierStatus {
     pub topic: String,
@@ -22,9 +22,9 @@ pub struct PartitionTierStatus {
     pub local_start_offset: i64,
     pub local_end_offset: i64,
     pub local_bytes: u64,
-    /// −1 where nothing is in the cold tier.
+    /// −1 without remote segments.
     pub remote_start_offset: i64,
-    /// Exclusive; −1 where nothing is in the cold tier.
+    /// Exclusive; −1 without remote segments.
     pub remote_end_offset: i64,
     pub remote_bytes: u64,
     pub remote_segments: u64,

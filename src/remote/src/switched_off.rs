@@ -1,13 +1,14 @@
-//! A broker without a cold tier while topics have one: it could neither read records in the tier nor copy segments.
+//! Rejects the start of a broker without tiered storage while topics use it. Such a broker could
+//! neither read remote records nor upload segments.
 
 use strandline_metadata::ClusterImage;
 
 /// Largest number of topics that an error names; a cluster may have thousands.
 const NAMED: usize = 10;
 
-/// Kafka's refusal of a start with `remote.log.storage.system.enable=false`, if the cluster's topics forbid that: those
-/// with `remote.storage.enable`, and those whose segments in the tier have not been deleted yet.
-pub(crate) fn refusal(image: &ClusterImage) -> Option<String> {
+/// Kafka's error for a start with `remote.log.storage.system.enable=false`, if a topic has
+/// `remote.storage.enable` or still has remote segments.
+pub(crate) fn start_error(image: &ClusterImage) -> Option<String> {
     let tiered = image.topics().filter(|topic| {
         let mut logs = image
             .remote_logs()

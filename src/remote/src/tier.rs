@@ -30,7 +30,7 @@ const FETCH_RATE: keys::NumberKey = keys::REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER
 const COPY_RATE: keys::NumberKey = keys::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND;
 const COPIERS: keys::NumberKey = keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE;
 
-/// The cold tier of this broker.
+/// The tiered storage of this broker.
 pub struct Tier {
     pub store: RemoteStore,
     pub reader: RemoteReader,

@@ -40,11 +40,11 @@ fn failure(reason: String) -> object_store::Error {
 #[expect(clippy::disallowed_methods, reason = "the garbage collector")]
 async fn delete_keys(store: &RemoteStore, keys: &[Path]) -> Vec<object_store::Result<()>> {
     let input = futures::stream::iter(keys.to_vec()).map(Ok).boxed();
-    let mut answers = store.deletes.client().delete_stream(input);
+    let mut responses = store.deletes.client().delete_stream(input);
     let mut results = Vec::new();
     while results.len() < keys.len() {
         results.push(
-            match tokio::time::timeout(CALL_TIMEOUT, answers.next()).await {
+            match tokio::time::timeout(CALL_TIMEOUT, responses.next()).await {
                 Ok(None) => break,
                 Ok(Some(Ok(_) | Err(object_store::Error::NotFound { .. }))) => Ok(()),
                 Ok(Some(Err(error))) => Err(error),
@@ -111,7 +111,7 @@ pub async fn delete_released(
     let mut errors = BTreeMap::new();
     let mut owners = Vec::new();
     let mut objects = Vec::new();
-    // One failure is enough to know that the store is not answering.
+    // One failure is enough to know that the store does not respond.
     let mut abort_error = None;
     for (position, entry) in entries.iter().enumerate() {
         for (extent, kind) in entry.extents().filter(|_| entry.bundle().is_none()) {

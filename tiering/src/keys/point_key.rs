@@ -7,7 +7,7 @@ use strandline_types::{ObjectName, TimestampMs};
 
 use super::POINTS;
 
-/// Upload numbers have 48 bits, and a restore needs room above the last one.
+/// Upload numbers have 48 bits, and a restore needs unused numbers above the last one.
 const MAX_ID: u64 = 1 << 47;
 
 /// `restore-points/<id>-<time>.complete`, or `.partial`. A listing needs no further request.

@@ -163,7 +163,7 @@ fn what_was_copied_counts_up_to_where_the_epochs_part() {
 }
 
 #[test]
-fn an_offset_is_answered_by_the_newest_copy_of_its_epoch() {
+fn an_offset_is_served_by_the_newest_copy_of_its_epoch() {
     let tier = [
         segment(0, 20, &[(1, 0)]),
         segment(10, 30, &[(1, 0), (2, 15)]),
@@ -220,13 +220,13 @@ proptest! {
         shared in history(),
         own in 0..20usize,
         theirs in 0..20usize,
-        cut in 0..60usize,
+        kept in 0..60usize,
         borders in proptest::collection::vec(1..30usize, 1..10),
     ) {
         // Two logs with the same beginning; each continues in an epoch that the other has not.
-        let cut = cut.min(shared.len());
+        let kept = kept.min(shared.len());
         let last = shared.last().copied().unwrap_or(0);
-        let mut mine = shared[..cut].to_vec();
+        let mut mine = shared[..kept].to_vec();
         mine.extend(std::iter::repeat_n(last + 2, own));
         let mut tier = shared;
         tier.extend(std::iter::repeat_n(last + 1, theirs));

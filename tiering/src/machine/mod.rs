@@ -119,13 +119,13 @@ pub enum Outcome {
     /// The entry with the lengths and checksums of its objects.
     Uploaded(Box<RemoteLogSegmentMetadata>),
     Page(Arc<ManifestPage>),
-    /// The store answers, and the page is missing or damaged.
+    /// The store responds, and the page is missing or corrupt.
     PageLost,
 }
 
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// To be answered with [`Event::Done`].
+    /// The caller runs the action, and reports its result with [`Event::Done`].
     Run(Task, Action),
     Ended(Step, Result<(), String>),
     SegmentCopied,
@@ -137,7 +137,7 @@ pub enum Effect {
 pub enum Action {
     /// Succeeds when the local image contains the decision.
     Commit(Box<Command>),
-    /// As `Commit`, once the broker has room for another upload. The room is kept for the upload that follows.
+    /// As `Commit`, once the broker has a free upload slot. The upload that follows keeps the slot.
     Announce(Box<Command>),
     UploadSegment(Box<RemoteLogSegmentMetadata>),
     /// Uploads and commits these segments in the next bundle. Each request is a `FinishUpload` that still lacks its extents.
@@ -204,7 +204,7 @@ struct Progress {
 pub struct PartitionMachine {
     ids: SmallRng,
     due: BTreeSet<Step>,
-    /// Boxed, because a node of the map has room for eleven, and each partition has a machine.
+    /// Boxed, because a node of the map allocates eleven values, and each partition has a machine.
     running: BTreeMap<Lane, (Step, Box<Progress>)>,
     uploads: Uploads,
 }

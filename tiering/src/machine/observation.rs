@@ -70,7 +70,7 @@ pub struct Observation {
     pub bundling: Option<BundleRules>,
     /// Of a compacted topic.
     pub cleaning: Option<CleaningProgress>,
-    /// Manifest pages that readers have found missing or damaged.
+    /// Manifest pages that readers have found missing or corrupt.
     pub lost_pages: HashSet<RemoteLogSegmentId>,
 }
 

@@ -1,5 +1,5 @@
-//! The decisions between a replica's election and its first request as the leader. The caller executes one and asks again,
-//! until the answer is [`Takeover::Lead`] or [`Takeover::Resign`].
+//! The decisions between a replica's election and its first request as the leader. The caller
+//! executes one decision after the other, until it gets [`Takeover::Lead`] or [`Takeover::Resign`].
 
 use strandline_metadata::RemoteLogImage;
 use strandline_metadata::recovery::PendingTail;
@@ -32,7 +32,8 @@ pub enum Takeover {
 
 /// The first offset from which a replica can serve everything, if disabling has released the records before it.
 ///
-/// Replicas apply local retention independently, so each has its own answer, and it never lies above the replica's first record.
+/// Replicas apply local retention independently, so each has its own result. The result never lies
+/// above the replica's first record.
 pub fn start_after_disabling(
     remote: &RemoteLogImage,
     local: &LocalLog<'_>,

@@ -1,5 +1,5 @@
-//! The uploads of a partition. They overlap, because a store answers late but answers many at once. Their commits do not: an
-//! upload finishes after its predecessor, so the remote log never has a hole.
+//! The uploads of a partition. Uploads overlap, because a store has a high latency but serves many
+//! requests at once. Their commits are in order, so the remote log never has a hole.
 
 use std::collections::VecDeque;
 
@@ -117,10 +117,10 @@ impl Uploads {
                 .take_if(|_| self.queue.is_empty())
                 .map_or(Ok(None), Err);
         }
-        // One announcement at a time: no upload may hold room that its predecessor waits for.
+        // One announcement at a time: no upload may hold a slot that its predecessor waits for.
         let blocks = |upload: &Upload| upload.is_cancelled || upload.phase == Phase::Announcing;
-        let has_room = self.queue.len() < MAX_UPLOADS && !self.queue.iter().any(blocks);
-        if !has_room || !seen.manages_tier() || seen.is_being_cleaned {
+        let has_space = self.queue.len() < MAX_UPLOADS && !self.queue.iter().any(blocks);
+        if !has_space || !seen.manages_tier() || seen.is_being_cleaned {
             return Ok(None);
         }
         let waiting = self.next_segments(seen, now);

@@ -3,8 +3,9 @@
 //! retention of the oldest, ever need the page itself.
 //!
 //! A page object is `STRPAGE1` and CBOR: the segments, sorted by base offset, without a hole between them. Its length and
-//! CRC-32C are in the quorum. The page never changes, but its entry does: retention moves the entry's start behind segments that
-//! have been taken out, and a cut moves its end before another history. See [`ManifestPage::named_by`].
+//! CRC-32C are in the quorum. The page never changes, but its entry does: retention raises the
+//! entry's start above expired segments, and a truncation lowers its end to the point of
+//! divergence. See [`ManifestPage::named_by`].
 
 mod plan;
 mod rebuild;
@@ -158,7 +159,7 @@ impl ManifestPage {
         let rest = own.and_then(|extent| sum_up(entry, &named, extent));
         let segments = match rest {
             Some(_) => taken,
-            // Segments behind a cut go with the last.
+            // The segments above a truncation are released together with the last one.
             None => left,
         };
         Taken {

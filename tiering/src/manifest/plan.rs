@@ -73,8 +73,8 @@ impl Run {
     }
 }
 
-/// The entries of which the next page is made, as places in `readable`, which is sorted by base offset. A page that has room is made
-/// anew with more.
+/// The entries of which the next page is made, as positions in `readable`, which is sorted by base
+/// offset. A page that is not full is written again with more segments.
 pub fn plan_page(readable: &[&RemoteLogSegmentMetadata]) -> Option<Range<usize>> {
     let old = readable.len().saturating_sub(LIVE_ENTRIES);
     let mut run = Run::begin(0);

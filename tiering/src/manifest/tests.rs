@@ -1,4 +1,4 @@
-//! A page's entry answers as its segments would, and gives them out one after the other.
+//! A page's entry covers the same ranges as its segments, and releases them one after the other.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -53,7 +53,7 @@ fn segments(random: &mut StdRng, lineage: &[EpochStart]) -> Vec<RemoteLogSegment
 }
 
 #[test]
-fn an_entry_answers_for_ranges_as_its_segments_do() {
+fn an_entry_covers_the_same_ranges_as_its_segments() {
     for seed in 0..3000 {
         let random = &mut StdRng::seed_from_u64(seed);
         let history = lineage(random, 250);
@@ -110,7 +110,7 @@ fn a_page_gives_out_its_segments_once_and_names_the_rest() {
         let page = ManifestPage::new(segments.clone()).unwrap();
         let mut entry = entry(&page);
         if random.random_range(0..3) == 0 {
-            // Another history was cut.
+            // A diverging history was truncated.
             entry.end_offset = random.random_range(entry.base_offset + 1..=entry.end_offset);
         }
         let mut given = Vec::new();
@@ -140,7 +140,7 @@ fn a_page_gives_out_its_segments_once_and_names_the_rest() {
     }
 }
 
-/// Invariant 9: damage is an error or an answer.
+/// Invariant 9: corrupt bytes give an error or a result, and never a panic.
 #[test]
 fn no_bytes_of_a_page_panic() {
     let random = &mut StdRng::seed_from_u64(1);
@@ -185,7 +185,7 @@ fn a_page_is_written_when_its_segments_have_cost_enough() {
     let mut hole = chain(200).collect::<Vec<_>>();
     hole.remove(20);
     assert_eq!(planned(&hole), Some(20..191));
-    // A page with room is made anew with more, and a full one is left alone.
+    // A page that is not full is written again with more segments, and a full one stays.
     for (inside, from) in [(500, 0), (950, 1)] {
         let page = ManifestPage::new(chain(inside).collect()).unwrap();
         let live = chain(inside + 200).skip(inside as usize);

@@ -27,16 +27,18 @@ use crate::marker::{GENERATION_NAME, MARKER_NAME};
 use crate::read::cache::ChunkCache;
 use crate::store::{OpenUpload, RemoteStore, describe};
 
+pub use crate::released::{SweepError, SweepMode, SweepReport, SweepRules};
+
 /// Whether orphans are removed or only reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SweepMode {
+pub enum OrphanScanMode {
     DryRun,
     Delete,
 }
 
 #[derive(Clone, Debug)]
-pub struct SweepRules {
-    pub mode: SweepMode,
+pub struct OrphanScanRules {
+    pub mode: OrphanScanMode,
     pub grace: Duration,
     /// Above this share of all objects (0 to 1) nothing is removed. Restore points need 1.
     pub max_share: f64,
@@ -54,14 +56,14 @@ pub struct Orphan {
     pub age_seconds: u64,
 }
 
-/// The findings of a sweep.
+/// The findings of a scan for orphans.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SweepReport {
+pub struct OrphanScanReport {
     pub objects: u64,
     pub bytes: u64,
     pub orphans: u64,
     pub orphan_bytes: u64,
-    /// Unknown to the image, but younger than the grace: most likely uploads that are under way.
+    /// Unknown to the image, but younger than the grace period: most likely uploads in flight.
     pub young: u64,
     pub deleted: u64,
     /// A manifest page or a restore point would have to tell whether anything names these, and cannot be read: they stay.
@@ -70,14 +72,14 @@ pub struct SweepReport {
     /// Uploads in parts that nobody will finish.
     #[serde(default)]
     pub open_uploads: u64,
-    /// More orphans than the allowed share, or a restore point: a sweep that deletes would refuse to.
+    /// The orphans exceed the allowed share, or include a restore point, so a removal would fail.
     pub too_many: bool,
     /// The first of the orphans.
     pub named: Vec<Orphan>,
 }
 
 #[derive(Debug, Error)]
-pub enum SweepError {
+pub enum OrphanScanError {
     #[error("{}", describe(.0))]
     Store(#[from] object_store::Error),
     #[error(
@@ -86,7 +88,7 @@ pub enum SweepError {
     TooMany { orphans: u64, objects: u64 },
 }
 
-/// Objects that a sweep would remove, each with the id of its store.
+/// The objects that [`remove_orphans`] would delete, each with the id of its store.
 #[derive(Debug, Default)]
 pub struct Orphans {
     found: Vec<(ObjectName, ObjectKey)>,
@@ -103,7 +105,7 @@ impl Orphans {
     }
 }
 
-impl SweepReport {
+impl OrphanScanReport {
     fn add(&mut self, object: &ObjectMeta) {
         self.objects += 1;
         self.bytes = self.bytes.saturating_add(object.size);
@@ -130,10 +132,10 @@ pub async fn find_orphans(
     store: &RemoteStore,
     pages: &ChunkCache,
     known: &KnownObjects,
-    rules: &SweepRules,
+    rules: &OrphanScanRules,
     now: SystemTime,
-) -> Result<(SweepReport, Orphans), SweepError> {
-    let mut report = SweepReport::default();
+) -> Result<(OrphanScanReport, Orphans), OrphanScanError> {
+    let mut report = OrphanScanReport::default();
     let mut orphans = Orphans::default();
     let age_of = |object: &ObjectMeta| {
         now.duration_since(object.last_modified.into())
@@ -152,7 +154,7 @@ pub async fn find_orphans(
                 report.too_many |= rules.max_share < 1.0 && PointKey::parse(&key).is_some();
                 orphans
                     .of_points
-                    .extend((rules.mode == SweepMode::Delete).then_some(object.location));
+                    .extend((rules.mode == OrphanScanMode::Delete).then_some(object.location));
             }
         }
     }
@@ -189,7 +191,7 @@ pub async fn find_orphans(
                 }
             }
             report.add_orphan(&object, age);
-            if rules.mode == SweepMode::Delete {
+            if rules.mode == OrphanScanMode::Delete {
                 orphans.found.push((name, key));
             }
         }
@@ -200,8 +202,8 @@ pub async fn find_orphans(
     }
     report.open_uploads = orphans.uploads.len() as u64;
     report.too_many |= report.orphans as f64 > report.objects as f64 * rules.max_share;
-    if report.too_many && rules.mode == SweepMode::Delete {
-        return Err(SweepError::TooMany {
+    if report.too_many && rules.mode == OrphanScanMode::Delete {
+        return Err(OrphanScanError::TooMany {
             orphans: report.orphans,
             objects: report.objects,
         });
@@ -213,7 +215,7 @@ pub async fn find_orphans(
 async fn find_uploads(
     id: Option<&str>,
     store: &RemoteStore,
-    rules: &SweepRules,
+    rules: &OrphanScanRules,
     now: SystemTime,
     orphans: &mut Orphans,
 ) {
@@ -242,7 +244,7 @@ pub async fn remove_orphans(
     pages: &ChunkCache,
     orphans: Orphans,
     known: &KnownObjects,
-) -> Result<u64, SweepError> {
+) -> Result<u64, OrphanScanError> {
     // An upload that is older than the grace is over, whatever became of its segment.
     for (id, upload) in &orphans.uploads {
         if let Some(store) = store.named(id.as_deref()) {
@@ -341,13 +343,13 @@ pub(crate) mod tests {
         KnownObjects::new(segments(count).iter(), [].iter())
     }
 
-    const RULES: SweepRules = SweepRules {
-        mode: SweepMode::Delete,
+    const RULES: OrphanScanRules = OrphanScanRules {
+        mode: OrphanScanMode::Delete,
         grace: Duration::from_secs(60),
         max_share: 0.5,
     };
 
-    const RULES_OF_ALL: SweepRules = SweepRules {
+    const RULES_OF_ALL: OrphanScanRules = OrphanScanRules {
         max_share: 1.0,
         ..RULES
     };
@@ -359,40 +361,40 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn orphans_go_after_the_grace_and_nothing_else() {
         let (store, cache) = store_with(10).await;
-        let swept = |rules: SweepRules, now| {
+        let scan = |rules: OrphanScanRules, now| {
             let (store, cache) = (store.clone(), cache.clone());
             async move {
                 let found = find_orphans(&store, &cache, &known(8), &rules, now).await;
                 let (mut report, orphans) = found?;
                 report.deleted = remove_orphans(&store, &cache, orphans, &known(8)).await?;
-                Ok::<_, SweepError>(report)
+                Ok::<_, OrphanScanError>(report)
             }
         };
         assert_eq!(
-            swept(RULES, SystemTime::now()).await.unwrap().orphans,
+            scan(RULES, SystemTime::now()).await.unwrap().orphans,
             0,
             "too young"
         );
-        let dry = SweepRules {
-            mode: SweepMode::DryRun,
+        let dry = OrphanScanRules {
+            mode: OrphanScanMode::DryRun,
             ..RULES
         };
-        let report = swept(dry, later()).await.unwrap();
+        let report = scan(dry, later()).await.unwrap();
         assert_eq!((report.objects, report.orphans, report.deleted), (20, 4, 0));
         assert_eq!(report.named.len(), 4);
-        let strict = SweepRules {
+        let strict = OrphanScanRules {
             max_share: 0.1,
             ..RULES
         };
         assert!(matches!(
-            swept(strict, later()).await,
-            Err(SweepError::TooMany { .. })
+            scan(strict, later()).await,
+            Err(OrphanScanError::TooMany { .. })
         ));
         let stale = find_orphans(&store, &cache, &known(2), &RULES_OF_ALL, later()).await;
         let removed = remove_orphans(&store, &cache, stale.unwrap().1, &known(10)).await;
         assert_eq!(removed.unwrap(), 0, "a newer image knows them");
-        assert_eq!(swept(RULES, later()).await.unwrap().deleted, 4);
-        assert_eq!(swept(RULES, later()).await.unwrap().objects, 16);
+        assert_eq!(scan(RULES, later()).await.unwrap().deleted, 4);
+        assert_eq!(scan(RULES, later()).await.unwrap().objects, 16);
     }
 
     #[tokio::test]

@@ -44,13 +44,13 @@ pub enum Conflict {
 
 /// A conflict and its remedies, as the operator reads them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrefixRefusal {
+pub struct PrefixRejection {
     pub conflict: Conflict,
     /// The value of [`ADOPT_SETTING`] that overrules the conflict, if one can.
     pub token: Option<String>,
 }
 
-impl fmt::Display for PrefixRefusal {
+impl fmt::Display for PrefixRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = match self.conflict {
             Conflict::OtherCluster { .. } => {

@@ -30,7 +30,9 @@ use strandline_types::{
 use uuid::Uuid;
 
 use crate::marker::{Listing, Marks, StoreMarker, Unmarked};
-pub use conflict::{ADOPT_SETTING, Conflict, PrefixRefusal};
+pub use conflict::{ADOPT_SETTING, Conflict, PrefixRejection};
+
+pub use crate::released::PrefixRefusal;
 
 /// Pauses after which a broker that has claimed another URL counts as gone.
 const MAX_PAUSES: u32 = 100;
@@ -49,23 +51,23 @@ pub enum Purpose {
 /// The next action of the caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Answered by [`Event::Read`].
+    /// The next event is [`Event::Read`].
     Read,
-    /// Answered by [`Event::Listed`], or early by [`Event::Continue`] as soon as
+    /// The next event is [`Event::Listed`], or [`Event::Continue`] as soon as
     /// [`OwnershipCheck::can_skip_listing`] is true.
     List,
-    /// Answered by [`Event::Committed`].
+    /// The next event is [`Event::Committed`].
     Submit(PrefixChange),
-    /// Answered by [`Event::Written`].
+    /// The next event is [`Event::Written`].
     WriteMarker(StoreMarker),
-    /// Answered by [`Event::Written`] or [`Event::WriteFailed`].
+    /// The next event is [`Event::Written`] or [`Event::WriteFailed`].
     WriteGeneration(Generation),
-    /// Another broker is about to write the marker. Answered by [`Event::Continue`].
+    /// Another broker is about to write the marker. The next event is [`Event::Continue`].
     Pause,
     /// The check has ended: the prefix is this quorum's.
     Owned,
     /// The check has ended: the broker must not write to the prefix or delete from it.
-    Refuse(PrefixRefusal),
+    Refuse(PrefixRejection),
 }
 
 /// The outcome of an effect. After any other error the caller drops the check.
@@ -133,8 +135,8 @@ impl<'a> OwnershipCheck<'a> {
         self.adopted.as_ref()
     }
 
-    /// Whether the listing of [`Effect::List`] has become unnecessary. Only a broker that has passed
-    /// its own check commits an upload or a generation, so either one vouches for this history.
+    /// Whether the listing of [`Effect::List`] has become unnecessary. Only a broker that has
+    /// passed its own check commits an upload or a generation, so either one confirms this history.
     pub fn can_skip_listing(&self, view: &PrefixView<'_>) -> bool {
         let marks = self.marks.as_ref();
         marks.is_some_and(|marks| !self.needs_listing(marks, view))
@@ -217,11 +219,11 @@ impl<'a> OwnershipCheck<'a> {
             return self.may_adopt(&conflict, marks, view);
         }
         let is_first = view.has_generations && view.history.is_none();
-        let is_vouched = self.began_at != Some((current(view).number, view.newest_upload));
+        let is_confirmed = self.began_at != Some((current(view).number, view.newest_upload));
         marks.marker.is_none()
             || view.store_id.is_none()
             || is_first
-            || self.purpose == Purpose::Acquire && view.has_generations && !is_vouched
+            || self.purpose == Purpose::Acquire && view.has_generations && !is_confirmed
     }
 
     fn conflict(&self, marks: &Marks, view: &PrefixView<'_>) -> Option<Conflict> {
@@ -282,7 +284,7 @@ impl<'a> OwnershipCheck<'a> {
     ) -> Effect {
         if !self.may_adopt(&conflict, marks, view) {
             let token = self.token(&conflict, marks, view);
-            return Effect::Refuse(PrefixRefusal { conflict, token });
+            return Effect::Refuse(PrefixRejection { conflict, token });
         }
         let marked = marks.marker.as_ref().map(|marker| marker.store_id);
         let store_id = marked.or(view.store_id).unwrap_or(random);

@@ -64,9 +64,9 @@ fn verdict(marks: &Marks, listing: Listing, view: &PrefixView<'_>, adopt: &str) 
     }
 }
 
-fn refusal(marks: &Marks, listing: Listing, view: &PrefixView<'_>) -> PrefixRefusal {
+fn rejection(marks: &Marks, listing: Listing, view: &PrefixView<'_>) -> PrefixRejection {
     match verdict(marks, listing, view, "") {
-        Effect::Refuse(refusal) => refusal,
+        Effect::Refuse(rejection) => rejection,
         other => panic!("{other:?}"),
     }
 }
@@ -81,9 +81,9 @@ fn another_cluster_or_store_is_refused_and_cannot_be_adopted() {
     for (cluster, store_id, says) in [("other", ONE, "belongs to cluster"), ("c", TWO, "is store")]
     {
         let marks = marked(cluster, store_id, generation(9));
-        let refusal = refusal(&marks, Listing::EMPTY, &view);
-        assert!(refusal.to_string().contains(says), "{refusal}");
-        assert_eq!(refusal.token, None);
+        let rejection = rejection(&marks, Listing::EMPTY, &view);
+        assert!(rejection.to_string().contains(says), "{rejection}");
+        assert_eq!(rejection.token, None);
     }
 }
 
@@ -95,7 +95,7 @@ fn a_marker_beside_a_committed_generation_is_restored_unless_it_names_another_cl
     let delayed = marked("c", TWO, generation(5));
     assert_eq!(verdict(&delayed, Listing::EMPTY, &view, ""), own);
     let foreign = marked("other", TWO, generation(5));
-    assert_eq!(refusal(&foreign, Listing::EMPTY, &view).token, None);
+    assert_eq!(rejection(&foreign, Listing::EMPTY, &view).token, None);
 }
 
 #[test]
@@ -108,8 +108,8 @@ fn a_new_quorum_is_refused_whatever_release_marked_the_prefix() {
     for generation in [Generation::default(), generation(3)] {
         for contents in [Unmarked::Empty, Unmarked::Foreign] {
             let marks = marked("c", ONE, generation);
-            let refusal = refusal(&marks, listing(contents, 0), &new);
-            assert_eq!(refusal.conflict, Conflict::OtherQuorum);
+            let rejection = rejection(&marks, listing(contents, 0), &new);
+            assert_eq!(rejection.conflict, Conflict::OtherQuorum);
         }
     }
 }
@@ -152,19 +152,19 @@ fn only_a_generation_that_the_quorum_has_not_committed_is_newer() {
 }
 
 #[test]
-fn the_token_of_a_refusal_adopts_the_newer_uploads_and_no_other_token_does() {
+fn the_token_of_a_rejection_adopts_the_newer_uploads_and_no_other_token_does() {
     let history = history(5);
     let (view, marks) = (view(Some(&history)), marked("c", ONE, generation(5)));
     let listing = listing(Unmarked::Known, 10);
-    let refusal = refusal(&marks, listing, &view);
+    let rejection = rejection(&marks, listing, &view);
     let conflict = Conflict::NewerUploads {
         found: 10,
         known: 9,
     };
-    assert_eq!(refusal.conflict, conflict);
+    assert_eq!(rejection.conflict, conflict);
     let wrong = verdict(&marks, listing, &view, &format!("true,,{ONE}"));
-    assert_eq!(wrong, Effect::Refuse(refusal.clone()));
-    let tokens = format!("other, {}", refusal.token.unwrap());
+    assert_eq!(wrong, Effect::Refuse(rejection.clone()));
+    let tokens = format!("other, {}", rejection.token.unwrap());
     let Effect::Submit(PrefixChange::Advance(new)) = verdict(&marks, listing, &view, &tokens)
     else {
         panic!("the prefix is not adopted");

@@ -44,8 +44,8 @@ impl SegmentKeys {
         };
         let delta = u32::try_from(offset.saturating_sub(self.base_offset));
         let delta = delta.ok().filter(|delta| *delta < TOMBSTONE);
-        let has_room = entries.len() < MAX_SECTION_BYTES / ENTRY_BYTES;
-        let Some(delta) = delta.filter(|_| has_room) else {
+        let has_space = entries.len() < MAX_SECTION_BYTES / ENTRY_BYTES;
+        let Some(delta) = delta.filter(|_| has_space) else {
             self.entries = None;
             return;
         };

@@ -1,7 +1,8 @@
-//! Makes a store's answer fit for a log line. Pure.
+//! Describes and classifies the error responses of a store. Pure.
 //!
-//! Bodies come from outside: each is escaped to one line and cut, so that none can forge a line or fill a disk. An error of
-//! a store is named by its code, with the property or the place that it points to.
+//! Bodies come from outside, so each is escaped to one line and truncated: none can forge a log
+//! line or fill a disk. An error of a store is named by its code, with the property or the place
+//! that it points to.
 
 use super::config::{SETTINGS_PREFIX, STORE_SETTINGS, store_setting};
 
@@ -16,7 +17,7 @@ pub(super) enum Service {
     Azure,
 }
 
-/// The text on one line, without control characters, and cut.
+/// The text on one line, without control characters, and truncated to a few hundred characters.
 pub fn one_line(text: &str) -> String {
     let mut line = String::new();
     let (mut chars, mut space) = (0, false);
@@ -56,15 +57,15 @@ pub(super) fn describe_text(text: &str) -> String {
         );
     }
     let of_store = error_of_s3(text).filter(|_| !is_of_token(text));
-    let (said, hint) = of_store.map_or_else(
-        || (in_plain_words(text), hint_without_answer(text)),
+    let (description, hint) = of_store.map_or_else(
+        || (in_plain_words(text), hint_without_response(text)),
         |(code, message)| {
-            let said = format!("{} {}", one_line(code), one_line(message));
-            (said, hint(code))
+            let description = format!("{} {}", one_line(code), one_line(message));
+            (description, hint(code))
         },
     );
     let hint = hint.map(|h| format!(" ({h})"));
-    format!("{said}{}", hint.unwrap_or_default())
+    format!("{description}{}", hint.unwrap_or_default())
 }
 
 /// The client's text, which begins with the cause instead of "Generic S3 error".
@@ -79,8 +80,8 @@ fn in_plain_words(text: &str) -> String {
     details
 }
 
-/// Where to look when no store has answered.
-fn hint_without_answer(text: &str) -> Option<&'static str> {
+/// The advice for a request to which no store has responded.
+fn hint_without_response(text: &str) -> Option<&'static str> {
     if is_of_token(text) {
         return Some(if text.contains("Generic GCS") {
             "look at GOOGLE_APPLICATION_CREDENTIALS, or the service account of this machine: there is no access token"
@@ -353,8 +354,11 @@ mod tests {
                 "AWS_ACCESS_KEY_ID",
             ),
         ] {
-            let said = describe_text(text);
-            assert!(said.contains(names) && !said.contains("Generic"), "{said}");
+            let description = describe_text(text);
+            assert!(
+                description.contains(names) && !description.contains("Generic"),
+                "{description}"
+            );
         }
         assert_eq!(describe_text("something else"), "something else");
     }
@@ -421,30 +425,45 @@ mod tests {
             ("ContainerNotFound", "store.url"),
             ("Crc64Mismatch", "corrupted in transit"),
         ] {
-            let said = forbidden(Service::S3, "put object", &page(code));
-            assert!(said.contains(names) && said.contains(code), "{said}");
-            assert!(!said.contains("do not have"), "{said}");
+            let description = forbidden(Service::S3, "put object", &page(code));
+            assert!(
+                description.contains(names) && description.contains(code),
+                "{description}"
+            );
+            assert!(!description.contains("do not have"), "{description}");
         }
-        let said = forbidden(Service::S3, "put object", &page("AccessDenied"));
-        assert!(said.contains("do not have s3:PutObject"), "{said}");
-        let said = forbidden(Service::Google, "list objects", &page("AccessDenied"));
-        assert!(said.contains("do not have storage.objects.list"), "{said}");
+        let description = forbidden(Service::S3, "put object", &page("AccessDenied"));
+        assert!(
+            description.contains("do not have s3:PutObject"),
+            "{description}"
+        );
+        let description = forbidden(Service::Google, "list objects", &page("AccessDenied"));
+        assert!(
+            description.contains("do not have storage.objects.list"),
+            "{description}"
+        );
         let mismatch = page("AuthorizationPermissionMismatch");
-        let said = forbidden(Service::Azure, "put object", &mismatch);
-        assert!(said.contains("Storage Blob Data Contributor"), "{said}");
-        let said = forbidden(
+        let description = forbidden(Service::Azure, "put object", &mismatch);
+        assert!(
+            description.contains("Storage Blob Data Contributor"),
+            "{description}"
+        );
+        let description = forbidden(
             Service::S3,
             "head object",
             "Server returned non-2xx status code: 403: ",
         );
-        assert!(said.contains("do not have s3:GetObject"), "{said}");
-        let said = forbidden(
+        assert!(
+            description.contains("do not have s3:GetObject"),
+            "{description}"
+        );
+        let description = forbidden(
             Service::S3,
             "put object",
             "403: <HTML><body>please log in</body></HTML>",
         );
-        assert!(said.contains("is a web page"), "{said}");
-        assert!(!said.contains("do not have"), "{said}");
+        assert!(description.contains("is a web page"), "{description}");
+        assert!(!description.contains("do not have"), "{description}");
     }
 
     #[test]

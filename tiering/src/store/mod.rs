@@ -113,7 +113,8 @@ impl StoreError {
         }
     }
 
-    /// Whether it may pass by itself: the store does not answer, or not yet. Forbidden calls and wrong names do not.
+    /// Whether a retry may succeed, because the store has not responded. A forbidden call or a
+    /// wrong name keeps failing.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Call { transient, .. } => *transient,

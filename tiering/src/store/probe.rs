@@ -17,7 +17,7 @@ use crate::marker::GENERATION_NAME;
 /// The bytes of the probe.
 pub(super) const PROBE: Bytes = Bytes::from_static(b"strandline probe");
 /// The bytes that arrive in their place over a connection that lies: one bit differs.
-pub(super) const DAMAGED: Bytes = Bytes::from_static(b"strandline probd");
+pub(super) const CORRUPT_BODY: Bytes = Bytes::from_static(b"strandline probd");
 /// Cloud Storage accepts one write to an object name in this time, and a delete is a write.
 const GOOGLE_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -244,7 +244,8 @@ impl RemoteStore {
             other => other.map_err(failed("abort multipart upload"))?,
         }
         match self.open_uploads(key).await {
-            // An answer may have been lost, and the client has created another one.
+            // A response may have been lost, so that the client's retry has created a second
+            // upload.
             Ok(lost) => {
                 for upload in &lost {
                     let aborted = self.abort_upload(upload).await;
@@ -269,7 +270,7 @@ impl RemoteStore {
                     break;
                 }
                 Some(false) => {}
-                // The store does not answer: nothing is known yet.
+                // The store does not respond, so nothing is known yet.
                 None => return,
             }
         }
@@ -278,7 +279,7 @@ impl RemoteStore {
         tracing::info!(place = %self.place, %proof, "selected the integrity check for uploads");
     }
 
-    /// Finds out how copies are proved, where the store has not answered yet.
+    /// Finds out how uploads are verified, if the store has not responded to an earlier attempt.
     #[expect(clippy::disallowed_methods, reason = "deletes its own probe objects")]
     pub async fn learn_proof(&self) -> Proof {
         if !self.copies.is_known() {
@@ -292,8 +293,8 @@ impl RemoteStore {
     }
 }
 
-/// Whether the store takes what fits the checksum and refuses what does not, as an object and as a part. `None` if the
-/// store does not answer.
+/// Whether the store accepts a body with the right checksum and rejects one with a wrong checksum,
+/// as an object and as a part. `None` if the store does not respond.
 async fn is_verified(way: &Way, mut next_key: impl FnMut() -> Path) -> Option<bool> {
     for (client, is_honest) in [(&way.client, true), (&way.lying, false)] {
         let put = client.put(&next_key(), PROBE.into()).await.map(|_| ());
@@ -301,10 +302,10 @@ async fn is_verified(way: &Way, mut next_key: impl FnMut() -> Path) -> Option<bo
         for taken in [put, in_parts] {
             match (is_honest, taken) {
                 (true, Ok(())) => {}
-                (false, Err(error)) if is_refusal(&error) => {}
-                // A connection that ends instead of an answer proves nothing.
+                (false, Err(error)) if is_rejection(&error) => {}
+                // A connection that closes without a response proves nothing.
                 (false, _) => return Some(false),
-                (true, Err(error)) if is_refusal(&error) => return Some(false),
+                (true, Err(error)) if is_rejection(&error) => return Some(false),
                 (true, Err(_)) => return None,
             }
         }
@@ -327,21 +328,22 @@ async fn in_parts(client: &Arc<dyn ObjectStore>, key: &Path) -> object_store::Re
 /// The store does not have this call at all.
 fn is_unknown_call(error: &object_store::Error) -> bool {
     let text = error.to_string();
-    let said = [
+    let phrases = [
         "status code: 405",
         "status code: 501",
         "NotImplemented",
         "MethodNotAllowed",
     ];
-    said.iter().any(|said| text.contains(said))
+    phrases.iter().any(|phrase| text.contains(phrase))
 }
 
-/// The store has answered and said no. An error of the network, or of the server, says nothing.
-fn is_refusal(error: &object_store::Error) -> bool {
+/// Whether the store has rejected the request. An error of the network or of the server is no
+/// rejection.
+fn is_rejection(error: &object_store::Error) -> bool {
     let text = error.to_string();
     ["non-2xx status code: 4", "NotImplemented"]
         .iter()
-        .any(|said| text.contains(said))
+        .any(|phrase| text.contains(phrase))
         && !text.contains("status code: 429")
         && !text.contains("status code: 408")
 }

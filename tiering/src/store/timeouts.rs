@@ -43,7 +43,8 @@ impl Timeouts {
         }
     }
 
-    /// Of reads, where a consumer waits, and of whatever carries no bytes. A body that is cut off by it goes on where it ended.
+    /// For reads, where a consumer waits, and for requests without a body. A download that this
+    /// timeout interrupts resumes at the next byte.
     pub(super) fn reads() -> Self {
         Self {
             request: CALL,

@@ -18,7 +18,7 @@ pub struct CopyMemory {
 
 /// Bytes that may be held as long as this lives.
 #[derive(Debug)]
-pub struct Room {
+pub struct MemoryReservation {
     _units: Option<OwnedSemaphorePermit>,
 }
 
@@ -34,10 +34,11 @@ impl CopyMemory {
     }
 
     /// Waits until `bytes` may be held. First come, first served.
-    pub async fn room(&self, bytes: u64) -> Room {
+    #[doc(hidden)]
+    pub async fn reserve(&self, bytes: u64) -> MemoryReservation {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
         let acquired = self.units.clone().acquire_many_owned(units.min(self.all));
-        Room {
+        MemoryReservation {
             // Nothing closes the semaphore.
             _units: acquired.await.ok(),
         }
@@ -51,14 +52,14 @@ mod tests {
     #[tokio::test]
     async fn no_more_is_held_than_the_limit_and_a_part_always_fits() {
         let memory = CopyMemory::new(2 * PART_BYTES as u64);
-        let one = memory.room(PART_BYTES as u64).await;
-        let _two = memory.room(PART_BYTES as u64).await;
-        let mut three = Box::pin(memory.room(1));
+        let one = memory.reserve(PART_BYTES as u64).await;
+        let _two = memory.reserve(PART_BYTES as u64).await;
+        let mut three = Box::pin(memory.reserve(1));
         assert!(futures::poll!(&mut three).is_pending());
         drop(one);
         assert!(futures::poll!(&mut three).is_ready());
         for limit in [0, 1, u64::MAX] {
-            CopyMemory::new(limit).room(u64::MAX).await;
+            CopyMemory::new(limit).reserve(u64::MAX).await;
         }
     }
 }

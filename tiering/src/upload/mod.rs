@@ -1,12 +1,13 @@
 //! Copying one sealed segment into the bucket.
 //!
-//! Every batch's own CRC is checked while the file is read, so damaged local data is never copied. The log object is one
-//! PUT, or a multipart upload above [`PART_BYTES`]; the side object follows.
+//! Every batch's own CRC is checked while the file is read, so corrupt local data is never copied.
+//! The log object is one PUT, or a multipart upload above [`PART_BYTES`]; the side object follows.
 //!
 //! Crash consistency: the quorum knows `CopySegmentStarted` before the first byte moves. A crash before the log object
 //! is complete leaves an unfinished multipart upload; after it, one or two objects that no finished record names: the next
-//! leader marks the attempt deleted and removes all three, and the collector sweeps what is left. A failure here aborts the
-//! multipart upload and deletes no object: only a committed record releases the objects of an attempt.
+//! leader marks the attempt deleted, and the garbage collector removes all three. A failure here
+//! aborts the multipart upload and deletes no object: only a committed record releases the objects
+//! of an attempt.
 //!
 //! The store's word is not enough: what was sent is looked at ([`proving`]) before the caller commits the copy.
 
@@ -33,10 +34,12 @@ use tokio_util::sync::CancellationToken;
 use crate::side::{SectionKind, SideBuilder};
 use crate::store::{COMPLETION, Proof, RemoteStore, describe, is_unknown_upload, limit_of};
 use crate::throttle::Throttle;
-pub use memory::{CopyMemory, Room};
+pub use memory::{CopyMemory, MemoryReservation};
 pub(crate) use options::LogOptions;
 use source::{LogDone, LogSource, on_blocking_thread};
 use verification::prove;
+
+pub use crate::released::Room;
 
 /// Size of a part: above S3's minimum of 5 MiB, and large enough that a GiB costs 43 requests (41 parts, create, complete) and one for the side object.
 pub const PART_BYTES: usize = 24 << 20;
@@ -95,7 +98,7 @@ pub enum UploadError {
         bytes: u64,
         seconds: u64,
     },
-    /// The store has answered that it has the object, and has not, or has another one.
+    /// The store has acknowledged the upload, but lacks the object or has other bytes.
     #[error("{key}: the store took {sent} bytes and holds {found}")]
     NotThere {
         key: String,
@@ -107,7 +110,8 @@ pub enum UploadError {
     /// The process stops; the next start ends the attempt.
     #[error("the broker stops")]
     Stopped,
-    /// The local copy is damaged; it is not copied and must not be deleted elsewhere on its account.
+    /// The local segment is corrupt. It is not uploaded, and no other copy may be deleted because
+    /// of it.
     #[error("{}: {reason} at byte {position}", path.display())]
     Corrupt {
         path: PathBuf,
@@ -134,7 +138,7 @@ pub struct Uploader {
     pub throttle: Arc<Throttle>,
     pub chunk_bytes: u32,
     pub memory: CopyMemory,
-    /// Ends what is under way, and aborts it in the store.
+    /// Cancels the uploads in flight, and aborts them in the store.
     pub stop: CancellationToken,
 }
 
@@ -279,7 +283,7 @@ impl Uploader {
         if source.length <= source.part_bytes {
             let sent = async {
                 self.throttle.acquire(source.length).await;
-                let _room = self.memory.room(source.length).await;
+                let _reservation = self.memory.reserve(source.length).await;
                 let (source, part) = source.next_part().await?;
                 put(client, key, part, self.log_attributes(proof)).await?;
                 source.finish()
@@ -295,7 +299,8 @@ impl Uploader {
         };
         let result = self.until_stop(sent).await;
         if result.is_err() {
-            // A multipart upload that cannot be aborted now is found by its key when the attempt is deleted, or by the sweep.
+            // If the abort fails, the deletion of the attempt or a scan for orphans finds the
+            // multipart upload.
             let _ = moving("abort multipart upload", key, 0, upload.abort()).await;
         }
         result
@@ -308,11 +313,11 @@ impl Uploader {
         mut source: LogSource,
         key: &Path,
     ) -> Result<LogDone, UploadError> {
-        type InFlight = (object_store::UploadPart, u64, Room);
+        type InFlight = (object_store::UploadPart, u64, MemoryReservation);
         let mut in_flight: Option<InFlight> = None;
         let send = |part: Option<InFlight>| async move {
             match part {
-                Some((part, bytes, _room)) => moving("upload part", key, bytes, part).await,
+                Some((part, bytes, _reservation)) => moving("upload part", key, bytes, part).await,
                 None => Ok(()),
             }
         };
@@ -321,15 +326,15 @@ impl Uploader {
             let read = async {
                 self.throttle.acquire(bytes).await;
                 // A copy that waits here has a part on its way, which will be over: there is no circle.
-                let room = self.memory.room(bytes).await;
-                source.next_part().await.map(|read| (read, room))
+                let reservation = self.memory.reserve(bytes).await;
+                source.next_part().await.map(|read| (read, reservation))
             };
             let (read, sent) = tokio::join!(read, send(in_flight.take()));
             sent?;
-            let ((after, part), room) = read?;
+            let ((after, part), reservation) = read?;
             source = after;
             let part = upload.put_part(PutPayload::from_bytes(part));
-            in_flight = Some((part, bytes, room));
+            in_flight = Some((part, bytes, reservation));
         }
         send(in_flight).await?;
         source.finish()
@@ -491,9 +496,9 @@ mod tests {
             24 << 20,
             std::future::pending::<object_store::Result<()>>(),
         );
-        let said = stuck.await.unwrap_err().to_string();
+        let description = stuck.await.unwrap_err().to_string();
         assert_eq!(
-            said,
+            description,
             "upload part segments/x.log: 25165824 bytes have not moved within 54 s"
         );
     }

@@ -69,7 +69,7 @@ impl Uploader {
     ) -> Result<SideBuilder, UploadError> {
         let mut source = LogSource::open(&files.log, self.chunk_bytes, check).await?;
         while !source.is_done() {
-            let _room = self.memory.room(source.next_part_bytes()).await;
+            let _reservation = self.memory.reserve(source.next_part_bytes()).await;
             (source, _) = source.next_part().await?;
         }
         let log = source.finish()?;

@@ -1,4 +1,4 @@
-//! The aborted transactions beside the records of an answer: a `read_committed` consumer leaves their records out.
+//! The aborted transactions of a response, whose records a `read_committed` consumer skips.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use strandline_log::{AbortedTransaction, LogError, LogSlice, LogView, decode_transaction_index};
 use strandline_types::Offset;
 
-/// Producer ids and first offsets, as an answer has them.
+/// Producer ids and first offsets, as a response has them.
 pub(super) type Aborted = Vec<(i64, i64)>;
 
 fn shown(transactions: impl IntoIterator<Item = AbortedTransaction>) -> Aborted {
@@ -38,7 +38,8 @@ pub(super) async fn aborted_locally(
     found.map(shown)
 }
 
-/// The transactions in `from..until` of a remote segment, whose side object lists them; `None` where the list is damaged.
+/// The transactions in `from..until` of a remote segment, whose side object lists them. `None` if
+/// the list is corrupt.
 pub(super) fn aborted_remotely(list: &Bytes, from: Offset, until: Offset) -> Option<Aborted> {
     let all = decode_transaction_index(list)?;
     Some(shown(all.into_iter().filter(|t| t.overlaps(from, until))))

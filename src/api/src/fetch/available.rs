@@ -1,11 +1,11 @@
-//! The bytes that a fetch could be answered with now, found without reading them: a fetch that waits for `min.bytes`
-//! reads its records once, when there are enough.
+//! Counts the bytes that a response could have now, without reading them. A fetch that waits for
+//! `min.bytes` then reads its records only once.
 
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 
-/// Bytes of local records that the readings would give within `limit`, counted up to `wanted`. Records of the cold tier
-/// count as enough.
+/// The bytes of local records that the readings would give within `limit`, counted up to `wanted`.
+/// Any remote records count as enough.
 pub(super) fn available(
     readings: &[&Reading],
     reader: &Reader,
@@ -20,7 +20,7 @@ pub(super) fn available(
         if reading.remote {
             return wanted;
         }
-        if reading.has_answer() || reading.throttle == Throttled::Waits {
+        if reading.is_complete() || reading.throttle == Throttled::Waits {
             continue;
         }
         let Some(partition) = &reading.partition else {

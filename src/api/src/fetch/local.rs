@@ -9,7 +9,7 @@ use strandline_types::Piece;
 use super::aborted::{Aborted, aborted_locally};
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
-use super::room::Room;
+use super::response_budget::ResponseBudget;
 use crate::Call;
 
 /// Reads hot records in order.
@@ -17,15 +17,15 @@ pub(super) async fn read_local(
     call: &Call,
     readings: &mut [Reading],
     reader: &Reader,
-    room: &mut Room<'_>,
+    budget: &mut ResponseBudget<'_>,
 ) {
     for reading in readings {
         let Some(partition) = reading.partition.clone() else {
             continue;
         };
-        let skip = reading.remote || reading.throttle == Throttled::Waits || reading.has_answer();
-        let left = room.left();
-        if skip || (left == 0 && !room.is_empty()) {
+        let skip = reading.remote || reading.throttle == Throttled::Waits || reading.is_complete();
+        let left = budget.left();
+        if skip || (left == 0 && !budget.is_empty()) {
             continue;
         }
         let view = partition.view();
@@ -38,24 +38,25 @@ pub(super) async fn read_local(
             offset,
             most.min(left),
             reader,
-            room,
+            budget,
         )
         .await
         {
             Ok(None) => {}
             Ok(Some(found)) => {
                 if reader.is_read_committed() {
-                    reading.answer.aborted_transactions = Some(found.aborted);
+                    reading.response.aborted_transactions = Some(found.aborted);
                 }
-                reading.answer.records.push(found.records);
+                reading.response.records.push(found.records);
             }
             Err(ReadError::OffsetOutOfRange { .. }) => {
-                // The local start moved past the offset since the view was taken: it is in the cold tier now.
+                // The local log start offset has passed the offset since the view was taken, so the
+                // records are remote now.
                 reading.remote = true;
             }
             Err(ReadError::Log(error)) => {
                 if let Some(code) = partition.report_read("a fetch", &error) {
-                    reading.answer.error = code;
+                    reading.response.error = code;
                 }
             }
         }
@@ -68,7 +69,7 @@ pub(super) struct LocalRecords {
     pub aborted: Aborted,
 }
 
-/// Reads the records of one partition, if the room has place for them.
+/// Reads the records of one partition, if the budget allows.
 async fn read_one(
     call: &Call,
     partition: &Partition,
@@ -76,7 +77,7 @@ async fn read_one(
     offset: i64,
     max_bytes: usize,
     reader: &Reader,
-    room: &mut Room<'_>,
+    budget: &mut ResponseBudget<'_>,
 ) -> Result<Option<LocalRecords>, ReadError> {
     let Some(slice) = view.slice(offset, max_bytes, reader.limit(view))? else {
         return Ok(None);
@@ -88,10 +89,10 @@ async fn read_one(
             Ok(Vec::new())
         }
     };
-    // Only the first batch of an answer may be larger than asked for.
-    if slice.length > max_bytes && !room.is_empty() {
-        if max_bytes == room.left() {
-            room.fill();
+    // Only the first batch of a response may exceed the request's limit.
+    if slice.length > max_bytes && !budget.is_empty() {
+        if max_bytes == budget.left() {
+            budget.fill();
         }
         return Ok(None);
     }
@@ -110,14 +111,14 @@ async fn read_one(
         && let Some(range) = slice.checked_in_cache()?
     {
         let aborted = aborted(slice, range.length).await?;
-        room.add(range.length);
+        budget.add(range.length);
         count(range.length, range.length);
         return Ok(Some(LocalRecords {
             records: Piece::File(range),
             aborted,
         }));
     }
-    let Some(held) = room.take(slice.length).await else {
+    let Some(held) = budget.take(slice.length).await else {
         return Ok(None);
     };
     let bytes = read_batches(slice.clone()).await?;
@@ -126,7 +127,7 @@ async fn read_one(
     }
     let aborted = aborted(slice, bytes.len()).await?;
     let read = bytes.len();
-    room.add(read);
+    budget.add(read);
     let bytes = match referring {
         Some((relay, id)) => relay.refer(id, partition.id(), &bytes),
         None => bytes,

@@ -1,9 +1,9 @@
-//! Fetch: hot records from the local log, cold ones from the remote tier, both through the same offsets.
+//! Fetch: serves records from the local log or from remote segments, through the same offsets.
 //!
 //! Local reads never wait for the object store. A response has the remote records that have arrived.
 //! A fetch without any records waits for them, for `remote.fetch.max.wait.ms` if its own wait is shorter.
 //!
-//! Read next: `wait.rs` (the loop), `plan.rs` (which tier is asked), `local.rs`, `cold.rs`.
+//! Read next: `wait.rs` (the loop), `plan.rs` (chooses the tier), `local.rs`, `remote.rs`.
 
 mod aborted;
 mod available;
@@ -12,7 +12,7 @@ mod plan;
 mod reader;
 mod reading;
 mod remote;
-mod room;
+mod response_budget;
 mod throttle;
 mod wait;
 
@@ -49,7 +49,7 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     Ok(async move {
         match held {
             Ok(_held) => fetch(&call, request, number).await,
-            Err(answer) => answer,
+            Err(response) => response,
         }
     }
     .boxed())
@@ -92,7 +92,7 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     };
     let context = match sessions.begin_fetch(&request, uses_topic_ids, &fetcher, monotonic()) {
         Ok(context) => context,
-        Err(error) => return refuse(call, error),
+        Err(error) => return error_response(call, error),
     };
     // The session has what it needs, and the fetch may wait: the request's bytes are free from here on.
     request.topics = Vec::new();
@@ -103,14 +103,14 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
         confirm_resets(call, &mut readings).await;
     }
     // Local records must not yield to other traffic while the remote ones have not arrived.
-    let cold = readings
+    let has_remote_records = readings
         .iter()
-        .any(|r| r.remote && r.answer.records_len() > 0);
-    let answers = readings
+        .any(|r| r.remote && r.response.records_len() > 0);
+    let responses = readings
         .into_iter()
-        .map(|r| (r.visit.slot, r.visit.topic, r.answer));
-    let answers = answers.collect();
-    let (session_id, answers) = context.finish(answers);
+        .map(|r| (r.visit.slot, r.visit.topic, r.response));
+    let responses = responses.collect();
+    let (session_id, responses) = context.finish(responses);
     let racks = match &reader {
         Reader::Consumer {
             rack: Some(rack), ..
@@ -124,13 +124,13 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     };
     let mut read_bytes = 0;
     let mut topics: Vec<(TopicKey, Vec<FetchPartitionResponse>)> = Vec::new();
-    for (topic, answer) in answers {
+    for (topic, response) in responses {
         call.services
             .node
             .metrics
-            .answered(call.key, answer.error.code());
-        read_bytes += answer.records_len();
-        let (metrics, bytes) = (&call.services.node.metrics, answer.records_len() as u64);
+            .answered(call.key, response.error.code());
+        read_bytes += response.records_len();
+        let (metrics, bytes) = (&call.services.node.metrics, response.records_len() as u64);
         if request.replica_id >= 0 {
             let counter = &metrics.replication_bytes_out;
             counter.fetch_add(bytes, Ordering::Relaxed);
@@ -144,8 +144,8 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
             );
         }
         match topics.last_mut() {
-            Some((last, partitions)) if *last == topic => partitions.push(answer),
-            _ => topics.push((topic, vec![answer])),
+            Some((last, partitions)) if *last == topic => partitions.push(response),
+            _ => topics.push((topic, vec![response])),
         }
     }
     // Followers have throttles of their own.
@@ -164,14 +164,14 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
         topics,
     };
     let frame = encode(call, response);
-    if cold {
+    if has_remote_records {
         Answer::ColdFrame(frame)
     } else {
         Answer::Frame(frame)
     }
 }
 
-fn refuse(call: &Call, error: ErrorCode) -> Answer {
+fn error_response(call: &Call, error: ErrorCode) -> Answer {
     call.services.node.metrics.answered(call.key, error.code());
     Answer::Frame(encode(call, FetchResponse::error(error)))
 }

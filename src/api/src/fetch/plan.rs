@@ -25,30 +25,30 @@ pub(super) fn start(
 ) -> Reading {
     let wanted = visit.request;
     let mut reading = Reading {
-        answer: FetchPartitionResponse::error(wanted.partition, ErrorCode::None),
+        response: FetchPartitionResponse::error(wanted.partition, ErrorCode::None),
         visit,
         partition: None,
         led_in: None,
         remote: false,
         throttle: Throttled::No,
     };
-    let answer = &mut reading.answer;
+    let response = &mut reading.response;
     let (partition, role) = match readable(call, &reading.visit, reader, watch) {
         Ok(readable) => readable,
         Err(code) => {
-            answer.error = code;
+            response.error = code;
             // Kafka has an empty list for what it does not know, and null for other errors.
             if matches!(
                 code,
                 ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId
             ) {
-                answer.aborted_transactions = Some(Vec::new());
+                response.aborted_transactions = Some(Vec::new());
             }
             if matches!(
                 code,
                 ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
             ) {
-                answer.current_leader =
+                response.current_leader =
                     current_leader(call, &reading.visit.topic, wanted.partition);
             }
             return reading;
@@ -56,17 +56,17 @@ pub(super) fn start(
     };
     reading.led_in = role.is_leader.then_some(role.leader_epoch);
     let view = partition.view();
-    answer.high_watermark = view.high_watermark;
-    answer.last_stable_offset = view.last_stable_offset;
-    answer.log_start_offset = view.log_start_offset;
-    answer.aborted_transactions = reader.is_read_committed().then(Vec::new);
+    response.high_watermark = view.high_watermark;
+    response.last_stable_offset = view.last_stable_offset;
+    response.log_start_offset = view.log_start_offset;
+    response.aborted_transactions = reader.is_read_committed().then(Vec::new);
     if let Reader::Consumer {
         rack: Some(rack), ..
     } = reader
         && role.is_leader
         && let Some(nearer) = nearest_replica(call, &partition, rack)
     {
-        answer.preferred_read_replica = nearer.0;
+        response.preferred_read_replica = nearer.0;
         reading.partition = Some(partition);
         return reading;
     }
@@ -77,9 +77,9 @@ pub(super) fn start(
     let has_unknown_epoch = last_epoch.is_some() && epoch_end.is_none();
     if !role.is_leader && (has_unknown_epoch || wanted.fetch_offset > view.log_end_offset) {
         // The leader may have it.
-        answer.error = ErrorCode::OffsetNotAvailable;
+        response.error = ErrorCode::OffsetNotAvailable;
     } else if has_unknown_epoch && !is_follower {
-        answer.error = ErrorCode::OffsetOutOfRange;
+        response.error = ErrorCode::OffsetOutOfRange;
     } else {
         match check_fetch(log_range(&view), wanted.fetch_offset, last_epoch, |_| {
             epoch_end
@@ -88,16 +88,16 @@ pub(super) fn start(
             // The follower reads epochs and producer state from remote segments, and begins where
             // this log begins.
             FetchTarget::Remote if is_follower => {
-                answer.error = ErrorCode::OffsetMovedToTieredStorage;
+                response.error = ErrorCode::OffsetMovedToTieredStorage;
             }
             FetchTarget::Remote => reading.remote = true,
-            FetchTarget::OutOfRange => answer.error = ErrorCode::OffsetOutOfRange,
-            FetchTarget::Diverging(epoch, end) => answer.diverging_epoch = Some((epoch.0, end)),
+            FetchTarget::OutOfRange => response.error = ErrorCode::OffsetOutOfRange,
+            FetchTarget::Diverging(epoch, end) => response.diverging_epoch = Some((epoch.0, end)),
         }
     }
-    if answer.error == ErrorCode::OffsetOutOfRange && !is_follower {
+    if response.error == ErrorCode::OffsetOutOfRange && !is_follower {
         // As in Kafka, this error alone tells a consumer nothing of the log.
-        *answer = FetchPartitionResponse::error(wanted.partition, answer.error);
+        *response = FetchPartitionResponse::error(wanted.partition, response.error);
     }
     reading.partition = Some(partition);
     reading
@@ -114,14 +114,14 @@ pub(super) async fn confirm_resets(call: &Call, readings: &mut [Reading]) {
     for reading in readings {
         if reset_claim(reading).is_some_and(|claim| stale.contains(&claim.partition.id())) {
             let index = reading.visit.request.partition;
-            reading.answer = FetchPartitionResponse::error(index, ErrorCode::NotLeaderOrFollower);
+            reading.response = FetchPartitionResponse::error(index, ErrorCode::NotLeaderOrFollower);
         }
     }
 }
 
 fn reset_claim(reading: &Reading) -> Option<LeaderClaim> {
-    let answer = &reading.answer;
-    if answer.error != ErrorCode::OffsetOutOfRange && answer.diverging_epoch.is_none() {
+    let response = &reading.response;
+    if response.error != ErrorCode::OffsetOutOfRange && response.diverging_epoch.is_none() {
         return None;
     }
     Some(LeaderClaim {

@@ -1,4 +1,4 @@
-//! One partition of a request on its way to an answer.
+//! One partition of a fetch request, and its response so far.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use strandline_wire::fetch::FetchPartitionResponse;
 use super::reader::Reader;
 use crate::fetch_session::Visit;
 
-/// A partition, and its answer as far as it has come.
+/// A partition, and its response so far.
 pub(super) struct Reading {
     pub visit: Visit,
     pub partition: Option<Arc<Partition>>,
     /// The leader epoch, if this broker has read the partition as its leader.
     pub led_in: Option<LeaderEpoch>,
-    pub answer: FetchPartitionResponse,
-    /// The offset is in the cold tier.
+    pub response: FetchPartitionResponse,
+    /// The offset is only in remote segments.
     pub remote: bool,
     pub throttle: Throttled,
 }
@@ -33,11 +33,11 @@ pub(super) enum Throttled {
 }
 
 impl Reading {
-    /// Whether the answer is settled without records.
-    pub(super) fn has_answer(&self) -> bool {
-        self.answer.error != ErrorCode::None
-            || self.answer.diverging_epoch.is_some()
-            || self.answer.preferred_read_replica >= 0
+    /// Whether the response is complete without records.
+    pub(super) fn is_complete(&self) -> bool {
+        self.response.error != ErrorCode::None
+            || self.response.diverging_epoch.is_some()
+            || self.response.preferred_read_replica >= 0
     }
 
     /// Whether another look may find records although the partition has announced no news.
@@ -45,7 +45,7 @@ impl Reading {
         let Some(partition) = &self.partition else {
             return true;
         };
-        self.has_answer()
+        self.is_complete()
             || self.remote
             || self.visit.request.fetch_offset < reader.limit(&partition.view())
     }

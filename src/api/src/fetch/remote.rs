@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::aborted::{Aborted, aborted_locally, aborted_remotely};
 use super::reader::Reader;
 use super::reading::Reading;
-use super::room::Room;
+use super::response_budget::ResponseBudget;
 use crate::{CONSOLE_CLIENT_ID, Call};
 use strandline_remote::Tier;
 
@@ -102,10 +102,10 @@ pub(super) async fn read_remote(
     call: &Call,
     readings: &mut [Reading],
     reader: &Reader,
-    room: &mut Room<'_>,
+    budget: &mut ResponseBudget<'_>,
     remote: &mut RemoteReads,
 ) {
-    add_arrived_records(call, readings, reader, room, remote).await;
+    add_arrived_records(call, readings, reader, budget, remote).await;
     remote.start_downloads();
 }
 
@@ -113,7 +113,7 @@ async fn add_arrived_records(
     call: &Call,
     readings: &mut [Reading],
     reader: &Reader,
-    room: &mut Room<'_>,
+    budget: &mut ResponseBudget<'_>,
     remote: &mut RemoteReads,
 ) {
     if !readings.iter().any(|r| r.remote) {
@@ -125,23 +125,23 @@ async fn add_arrived_records(
     }
     let mut found = Vec::new();
     let mut bytes = 0;
-    let room_bytes = room.left();
+    let budget_bytes = budget.left();
     // Every partition is read, even behind a full response: the scheduler takes the others for paused.
-    for reading in readings.iter_mut().filter(|r| r.remote && !r.has_answer()) {
+    for reading in readings.iter_mut().filter(|r| r.remote && !r.is_complete()) {
         let Some(partition) = reading.partition.clone() else {
-            reading.answer.error = ErrorCode::OffsetOutOfRange;
+            reading.response.error = ErrorCode::OffsetOutOfRange;
             continue;
         };
         let offset = reading.visit.request.fetch_offset;
-        let left = room_bytes.saturating_sub(bytes);
-        let max_bytes = (reading.visit.request.max_bytes.max(0) as usize).min(room.limit());
+        let left = budget_bytes.saturating_sub(bytes);
+        let max_bytes = (reading.visit.request.max_bytes.max(0) as usize).min(budget.limit());
         let connection = (call.peer.connection_id(), call.peer.ended());
         let mut read = remote.read(call, &image, &partition, offset, max_bytes, connection);
         if left > 0 && matches!(&read, Poll::Ready(Ok(Some(records))) if records.bytes > left) {
             read = remote.read(call, &image, &partition, offset, left, connection);
         }
         // Only the first batch of a response may exceed its limit.
-        let is_first = bytes == 0 && room.is_empty();
+        let is_first = bytes == 0 && budget.is_empty();
         let read = match read {
             Poll::Ready(Ok(Some(records))) if reader.is_read_committed() => {
                 aborted_remotely(&records.aborted_transactions, offset, records.next_offset)
@@ -172,27 +172,27 @@ async fn add_arrived_records(
         match read {
             Ok((records, aborted)) if records.bytes > 0 && (is_first || records.bytes <= left) => {
                 bytes += records.bytes;
-                found.push((&mut reading.answer, partition, records, aborted));
+                found.push((&mut reading.response, partition, records, aborted));
             }
             Ok(_) => {}
-            Err(error) => reading.answer.error = error,
+            Err(error) => reading.response.error = error,
         }
     }
     if bytes == 0 {
         return;
     }
-    let Some(held) = room.take(bytes).await else {
+    let Some(held) = budget.take(bytes).await else {
         return;
     };
-    room.add(bytes);
-    for (answer, partition, records, aborted) in found {
+    budget.add(bytes);
+    for (response, partition, records, aborted) in found {
         remote.advance(&partition, records.next_offset);
         call.services
             .traffic
             .count_remote_read(partition.id().topic_id, records.bytes);
-        answer.records = records.slices.into_iter().map(Piece::Bytes).collect();
+        response.records = records.slices.into_iter().map(Piece::Bytes).collect();
         if reader.is_read_committed() {
-            answer.aborted_transactions = Some(aborted);
+            response.aborted_transactions = Some(aborted);
         }
     }
     hold_by_last(readings, held);
@@ -241,16 +241,17 @@ pub(crate) fn reader_id(name: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
 }
 
-/// Returns the memory when the last cold slice of the answer has been written.
+/// Frees the memory when the last remote slice of the response has been written.
 fn hold_by_last(readings: &mut [Reading], held: Held) {
     let slices = readings.iter_mut().filter(|r| r.remote);
-    let last = slices.filter_map(|r| r.answer.records.last_mut()).last();
+    let last = slices.filter_map(|r| r.response.records.last_mut()).last();
     if let Some(Piece::Bytes(last)) = last {
         *last = held.until_dropped(std::mem::take(last));
     }
 }
 
-/// The local records behind a gap that ends the cold tier: no replica has the requested offset, as after compaction.
+/// The local records after a gap at the end of the remote segments. No replica has the requested
+/// offset, as after compaction.
 async fn behind_gap(
     image: &ClusterImage,
     reading: &Reading,
@@ -260,7 +261,7 @@ async fn behind_gap(
     let partition = reading.partition.as_ref()?;
     let (view, offset) = (partition.view(), reading.visit.request.fetch_offset);
     let lineage = view.epochs.entries();
-    let at = Tier::end_of_answers(image, partition.id(), lineage, offset);
+    let at = Tier::end_of_remote_range(image, partition.id(), lineage, offset);
     if at <= offset || at < view.local_log_start_offset {
         return None;
     }
@@ -298,7 +299,7 @@ fn end_of_gap(end_offset: Offset, lineage: &[EpochStart]) -> Bytes {
     emptied(&header).into()
 }
 
-/// Damaged bytes are reported as such. An error of the store makes the client try again.
+/// Corrupt bytes are reported as such. An error of the store makes the client retry.
 pub(crate) fn remote_error(error: &FetchError) -> ErrorCode {
     match error {
         // A lost page is made anew.

@@ -49,7 +49,7 @@ pub(super) fn hold_up_throttled(
 
 pub(super) fn pay_throttle(call: &Call, readings: &[Reading]) {
     let counted = readings.iter().filter(|r| r.throttle == Throttled::Counts);
-    let bytes = counted.map(|r| r.answer.records_len()).sum();
+    let bytes = counted.map(|r| r.response.records_len()).sum();
     if bytes > 0 {
         call.services.leader_throttle.spend(bytes);
     }

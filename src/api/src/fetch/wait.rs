@@ -18,17 +18,18 @@ use super::plan::start;
 use super::reader::Reader;
 use super::reading::Reading;
 use super::remote::{RemoteReads, read_remote};
-use super::room::{Room, answer_limit};
+use super::response_budget::{ResponseBudget, response_limit};
 use super::throttle::{hold_up_throttled, pay_throttle};
 use crate::Call;
 use crate::fetch_session::FetchContext;
 
-/// How long the first records of an answer wait for memory. Clients wait longer for an answer.
+/// How long the first records of a response wait for memory. Clients wait longer for a response.
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
-/// The same for a follower, which suspects a leader that is 400 ms late with an answer.
+/// The same for a follower, which suspects a leader whose response is 400 ms late.
 const FOLLOWER_MEMORY_WAIT: Duration = Duration::from_millis(200);
 
-/// Until when the first records of an answer wait for memory, if the client waits until `deadline` for news.
+/// The time until which the first records of a response wait for memory, if the client waits until
+/// `deadline` for records.
 fn memory_deadline(reader: &Reader, deadline: Instant, now: Instant) -> Instant {
     let wait = match reader {
         Reader::Consumer { .. } => MEMORY_WAIT,
@@ -47,7 +48,7 @@ pub(super) async fn collect(
     number: u64,
 ) -> Vec<Reading> {
     let mut deadline = Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64);
-    let limit = answer_limit(call, request);
+    let limit = response_limit(call, request);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(limit);
     let watch = context.watch();
     let is_follower = matches!(reader, Reader::Follower { .. });
@@ -87,7 +88,7 @@ pub(super) async fn collect(
             && Instant::now() < deadline
             && !call.services.node.stopping.is_cancelled();
         let seen: Vec<&Reading> = all.values().collect();
-        let has_news = seen.iter().any(|reading| reading.has_answer());
+        let has_news = seen.iter().any(|reading| reading.is_complete());
         let found = available(&seen, reader, limit, min_bytes);
         // Remote records may have arrived for any partition.
         if more_are_left && !has_news && (has_remote || found < min_bytes.max(1)) {
@@ -112,23 +113,23 @@ pub(super) async fn collect(
                 tokio::time::sleep(linger).await;
             }
             let for_memory = memory_deadline(reader, deadline, Instant::now());
-            let mut room = Room::new(call, request, reader, for_memory);
+            let mut budget = ResponseBudget::new(call, request, reader, for_memory);
             // Either tier could fill every response.
             let is_remote_first = has_remote && rand::random();
             if is_remote_first {
-                read_remote(call, &mut readings, reader, &mut room, &mut remote).await;
+                read_remote(call, &mut readings, reader, &mut budget, &mut remote).await;
             }
-            read_local(call, &mut readings, reader, &mut room).await;
+            read_local(call, &mut readings, reader, &mut budget).await;
             pay_throttle(call, &readings);
             if !is_remote_first {
-                read_remote(call, &mut readings, reader, &mut room, &mut remote).await;
+                read_remote(call, &mut readings, reader, &mut budget, &mut remote).await;
             }
             let done = !may_wait
                 || Instant::now() >= deadline
-                || room.is_cut()
-                || !room.is_empty()
+                || budget.is_truncated()
+                || !budget.is_empty()
                 || min_bytes == 0 && !has_remote
-                || readings.iter().any(Reading::has_answer);
+                || readings.iter().any(Reading::is_complete);
             if done {
                 return readings;
             }
@@ -137,7 +138,7 @@ pub(super) async fn collect(
         }
         let until = held_up.map_or(deadline, |wait| deadline.min(Instant::now() + wait));
         tokio::select! {
-            // When the time is up, the next look answers with the records that there are.
+            // At the deadline, the next pass responds with the records that are available.
             _ = tokio::time::timeout_at(until, watch.woken()) => {}
             () = remote.arrival() => {}
             () = call.peer.more_than(number), if is_follower => deadline = Instant::now(),
@@ -178,11 +179,11 @@ fn look(
 async fn note_positions(readings: &[Reading], id: BrokerId, broker_epoch: BrokerEpoch) {
     let now = monotonic();
     for reading in readings {
-        let parted = reading.answer.diverging_epoch.is_some();
+        let parted = reading.response.diverging_epoch.is_some();
         let Some(partition) = &reading.partition else {
             continue;
         };
-        if reading.answer.error != ErrorCode::None || parted {
+        if reading.response.error != ErrorCode::None || parted {
             continue;
         }
         let fetch = ReplicaFetch {
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_is_answered_before_it_suspects_its_leader() {
+    fn a_follower_gets_its_response_before_it_suspects_its_leader() {
         let follower = Reader::Follower {
             id: BrokerId(2),
             broker_epoch: BrokerEpoch(1),

@@ -211,7 +211,7 @@ async fn read_remote(
     else {
         // Remote storage may end in offsets that no replica has, as after compaction. Any other
         // missing offset is an error, and is never skipped.
-        let end = Tier::end_of_answers(&image, partition.id(), view.epochs.entries(), start);
+        let end = Tier::end_of_remote_range(&image, partition.id(), view.epochs.entries(), start);
         let is_gap = remote.has_begun() && end > start && end >= view.local_log_start_offset;
         return Poll::Ready(
             is_gap

@@ -2,7 +2,7 @@
 //! them with `--delete`.
 
 use serde_json::Value;
-use strandline_tiering::orphans::{Orphan, SweepReport};
+use strandline_tiering::orphans::{Orphan, OrphanScanReport};
 
 use crate::http_get::Pages;
 
@@ -21,7 +21,7 @@ pub async fn run(pages: &Pages, action: Action, json: bool) -> Result<(), String
         Action::ForceDelete => ("DELETE", "/tier/orphans?force=true"),
     };
     let body = pages.scan(method, pages.live_address().await, path).await?;
-    let report: SweepReport = serde_json::from_str(&body).map_err(|e| e.to_string())?;
+    let report: OrphanScanReport = serde_json::from_str(&body).map_err(|e| e.to_string())?;
     if json {
         println!("{body}");
         return Ok(());

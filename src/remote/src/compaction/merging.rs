@@ -94,12 +94,12 @@ impl Task for SegmentMerging {
             });
             let mut outputs = manager.split_into_objects(merges).into_iter().peekable();
             while outputs.peek().is_some() {
-                let mut room = Some(StagedInputs::capacity(manager));
+                let mut free_bytes = Some(StagedInputs::capacity(manager));
                 let mut fits = |members: &Members<'_>| {
                     let bytes = members.iter().map(|(_, merge)| merge.bytes).sum();
-                    let had_room = room.is_some();
-                    room = room.and_then(|room| room.checked_sub(bytes));
-                    had_room
+                    let had_space = free_bytes.is_some();
+                    free_bytes = free_bytes.and_then(|free_bytes| free_bytes.checked_sub(bytes));
+                    had_space
                 };
                 let batch = std::iter::from_fn(|| outputs.next_if(&mut fits)).collect();
                 Box::pin(manager.merge_batch(group, batch, failures)).await;
@@ -196,8 +196,8 @@ impl RemoteLogManager {
         drop(reads);
         let rejected = writer.finish().await?;
         for (rewriter, merge) in members {
-            if let Some(refusal) = rejected.get(&rewriter.partition.id()) {
-                let error = SubmitError::Refused(refusal.clone());
+            if let Some(rejection) = rejected.get(&rewriter.partition.id()) {
+                let error = SubmitError::Refused(rejection.clone());
                 rewriter.merge_failed(merge, error.into(), failures);
             }
         }

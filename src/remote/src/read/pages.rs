@@ -9,7 +9,8 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use crate::Tier;
 
 impl Tier {
-    /// The page of an entry that stands for one. A page that is lost or damaged is noted, so that the leader makes it anew.
+    /// The manifest page of an entry. A missing or corrupt page is noted, so that the leader
+    /// rebuilds it.
     pub async fn page(
         &self,
         entry: &RemoteLogSegmentMetadata,

@@ -30,8 +30,9 @@ impl Tier {
         self.reader.read_log(log, lineage, offset, max_bytes).await
     }
 
-    /// The first offset from `offset` on that the cold tier does not answer for.
-    pub fn end_of_answers(
+    /// The first offset from `offset` on that no remote segment of this lineage covers.
+    #[doc(hidden)]
+    pub fn end_of_remote_range(
         image: &ClusterImage,
         partition: TopicIdPartition,
         lineage: &[EpochStart],
@@ -58,7 +59,8 @@ impl Tier {
             .await
     }
 
-    /// Counts a read that failed; whether a line may say so, and how many of the partition's were not said.
+    /// Counts a failed read. If the caller may log it, returns the number of the partition's
+    /// failures that were not logged.
     pub fn read_failed(&self, partition: TopicIdPartition) -> Option<u64> {
         self.failed_reads.fetch_add(1, Ordering::Relaxed);
         self.read_lines.lock().line(partition, monotonic())

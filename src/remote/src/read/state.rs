@@ -1,4 +1,5 @@
-//! The state that a log needs if it begins behind the cold tier: the lineage of earlier records, and their producers.
+//! The state that a log needs if it begins after its remote segments: the leader epochs of earlier
+//! records, and their producers.
 
 use std::sync::Arc;
 

@@ -216,9 +216,9 @@ impl Relay {
         }
         // Half of the memory stays free for the sections, without which nothing would be released early.
         let needed = offer.request.len() + candidates.len() * BATCH_OVERHEAD_BYTES;
-        let has_room = needed <= RELAY_OBJECT_BYTES
+        let has_space = needed <= RELAY_OBJECT_BYTES
             && self.memory.free_bytes() >= self.memory.capacity_bytes() / 2;
-        let held = has_room.then(|| self.memory.try_take(needed)).flatten();
+        let held = has_space.then(|| self.memory.try_take(needed)).flatten();
         let copy = held
             .ok_or(Fallback::Memory)?
             .until_dropped(Bytes::copy_from_slice(offer.request));

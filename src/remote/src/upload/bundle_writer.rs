@@ -12,7 +12,7 @@ use strandline_metadata::{BundleState, SegmentBundle};
 use strandline_node::Node;
 use strandline_quorum::SubmitError;
 use strandline_tiering::bundle::BundleBuilder;
-use strandline_tiering::upload::{Room, Uploader};
+use strandline_tiering::upload::{MemoryReservation, Uploader};
 use strandline_types::{BrokerId, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition};
 use tokio::sync::MutexGuard;
 use uuid::Uuid;
@@ -28,7 +28,7 @@ pub struct SegmentBundleWriter<'a> {
     pub id: RemoteLogSegmentId,
     builder: BundleBuilder,
     requests: Vec<TierRequest>,
-    _held: (MutexGuard<'a, ()>, Room),
+    _held: (MutexGuard<'a, ()>, MemoryReservation),
 }
 
 /// The id of a segment in a bundle that is announced.
@@ -64,7 +64,7 @@ impl<'a> SegmentBundleWriter<'a> {
             SegmentBundle::started(id, tier.uploader.store_id.clone(), BrokerId(node.id()));
         let command = BundleCommand::Start(bundle.clone());
         node.quorum.submit(command.into()).await?;
-        let held = (turn, tier.uploader.memory.room(log_bytes).await);
+        let held = (turn, tier.uploader.memory.reserve(log_bytes).await);
         Ok(Self {
             node,
             uploader: tier.uploader.with_storage_class(storage_class),

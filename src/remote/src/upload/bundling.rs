@@ -243,8 +243,8 @@ impl RemoteLogManager {
                 errors.insert(member.partition.id(), error);
             }
         }
-        for (partition, refusal) in writer.finish().await? {
-            errors.insert(partition, SubmitError::Refused(refusal).into());
+        for (partition, rejection) in writer.finish().await? {
+            errors.insert(partition, SubmitError::Refused(rejection).into());
         }
         Ok(errors)
     }

@@ -35,11 +35,11 @@ use crate::compaction::Rewriting;
 const GATHER: Duration = Duration::from_millis(100);
 /// However long the back-off, one partition tries a step again within this; when it succeeds, so do the others.
 const SCOUT_MS: i64 = 5_000;
-/// At a stop, copies under way have this long to abort what they have begun in the store. Shorter than the
-/// deadline of the task that waits for them, so that a slow store does not fail the stop.
+/// At a stop, the uploads in flight have this long to abort themselves in the store. Shorter than
+/// the deadline of the task that waits for them, so that a slow store does not fail the stop.
 const STOP_PATIENCE: Duration = stop::TASKS.saturating_sub(Duration::from_secs(1));
 
-/// Runs the cold tier of this broker.
+/// Runs the uploads, the retention and the eviction of this broker's tiered partitions.
 pub struct RemoteLogManager {
     pub(crate) node: Arc<Node>,
     pub(crate) partitions: Arc<PartitionManager>,
@@ -92,7 +92,7 @@ impl RemoteLogManager {
         }
     }
 
-    /// Works until `stop`; copies that are under way then are aborted, in the store too.
+    /// Works until `stop`, and then aborts the uploads in flight, in the store too.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         // When the set is dropped at the end, it aborts running work.
         let mut work = JoinSet::new();

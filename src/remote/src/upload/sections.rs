@@ -23,7 +23,8 @@ pub struct Claimed {
     pub index_interval_bytes: u64,
     /// The lineage up to the segment's end.
     pub lineage: Vec<EpochStart>,
-    /// Where the segment begins, and where it ends; `None` where the file is missing or damaged.
+    /// The producer snapshots at the segment's start and end; `None` if the file is missing or
+    /// corrupt.
     pub producers_before: Option<ProducerState>,
     pub producers_after: Option<ProducerState>,
     /// `None` for a topic that is not compacted.

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_checked_however_the_runs_cut_them() {
+    fn batches_are_checked_however_the_runs_split_them() {
         let good = segment(20);
         for run in [1, 7, 60, 61, 62, 100, 1000, 100_000] {
             assert_eq!(check(&good, run), check(&good, good.len()), "{run}");

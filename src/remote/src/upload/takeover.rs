@@ -204,7 +204,7 @@ async fn step(
             tracing::warn!(partition = %name, log_start_offset = offset, "the log start is raised: neither the log nor the remote segments have the records below");
         }
         Takeover::Truncate { from, resumes_at } => {
-            let cut = RemoteLogCut {
+            let truncation = RemoteLogCut {
                 partition: partition.id(),
                 broker_id: leader.0,
                 leader_epoch,
@@ -214,7 +214,7 @@ async fn step(
                 gap_leader_epochs: partition.view().epochs.range(from, resumes_at),
                 event_timestamp_ms: now_ms(),
             };
-            commit(TierAction::Truncate(cut)).await?;
+            commit(TierAction::Truncate(truncation)).await?;
             tracing::warn!(partition = %name, from, resumes_at, "the remote segments diverge from the leader's log and are truncated at the divergence");
         }
         Takeover::Restart {

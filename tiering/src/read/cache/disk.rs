@@ -72,7 +72,7 @@ struct Index {
     bytes: u64,
     /// Bytes of the chunks that are being written.
     writing_bytes: u64,
-    /// The setting, or less if the file system had less room at the last measurement.
+    /// The setting, or less if the file system had less space at the last measurement.
     allowed_bytes: u64,
     clock: u64,
     /// The start of the current second, and the time that writes have taken in it.
@@ -150,7 +150,7 @@ impl DiskCache {
             measure: FileSystemSpace::of,
             resizing: Mutex::new(()),
         };
-        cache.make_room(0);
+        cache.make_space(0);
         Ok(cache)
     }
 
@@ -170,7 +170,7 @@ impl DiskCache {
         let shared = reserves.filter(|(other, _)| share_file_system(&self.directory, other));
         let reserved_bytes = shared.map(|(_, bytes)| bytes).max().unwrap_or(0);
         self.reserved_bytes.store(reserved_bytes, Ordering::Release);
-        self.make_room(0);
+        self.make_space(0);
     }
 
     /// Removes the chunks that were not used for so long. Blocks.
@@ -235,7 +235,7 @@ impl DiskCache {
     }
 
     /// Whether a chunk is missing that fits without taking the place of another.
-    pub fn has_room_for(&self, key: ChunkKey, bytes: u64) -> bool {
+    pub(crate) fn has_space_for(&self, key: ChunkKey, bytes: u64) -> bool {
         let index = self.index.lock();
         !index.chunks.contains_key(&key) && index.bytes.saturating_add(bytes) <= index.allowed_bytes
     }
@@ -269,7 +269,7 @@ impl DiskCache {
 
     fn store(&self, key: ChunkKey, bytes: &[u8]) {
         let length = (HEADER_BYTES + bytes.len()) as u64;
-        if !self.make_room(length) {
+        if !self.make_space(length) {
             return;
         }
         let began = Instant::now();
@@ -291,9 +291,10 @@ impl DiskCache {
 
     /// Measures the file system, and evicts chunks until `length` more bytes are allowed. On success
     /// those bytes count as being written.
-    fn make_room(&self, length: u64) -> bool {
+    fn make_space(&self, length: u64) -> bool {
         let _resizing = self.resizing.lock();
-        // Read before the measurement, so that a write that ends in between is not counted as room.
+        // Read before the measurement, so that a write that ends in between does not count as free
+        // space.
         let cached = self.bytes();
         if let Ok(space) = (self.measure)(&self.directory) {
             let allowance = space.allowance(cached, self.reserved_bytes.load(Ordering::Acquire));
@@ -461,7 +462,7 @@ mod tests {
             insert(&cache, n, &body);
             assert_eq!(size_of(disk.path()), n.min(10) as u64 * 1000);
         }
-        assert!(!cache.has_room_for(key(31), 1000));
+        assert!(!cache.has_space_for(key(31), 1000));
         let log = disk.path().join("log");
         fs::write(&log, vec![0; 5500]).unwrap();
         measure();
@@ -545,7 +546,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_chunk_is_a_miss_and_is_removed() {
+    async fn a_corrupt_chunk_is_a_miss_and_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let cache = Arc::new(DiskCache::open(directory.path(), 1 << 20).unwrap());
         insert(&cache, 1, b"hello");

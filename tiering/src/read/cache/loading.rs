@@ -1,7 +1,8 @@
 //! Loads chunks, side objects and manifest pages from the bucket, and checks them.
 //!
-//! One damaged answer says nothing about the object: a bit may have been flipped on the way, a proxy may have cut the body.
-//! So the bytes are fetched again, and then from another strategy ([`RetryStrategy`]). Only what is wrong each time is damaged.
+//! One corrupt response proves nothing about the object: the network may have flipped a bit, or a
+//! proxy may have truncated the body. So the bytes are fetched again, and then with another
+//! [`RetryStrategy`]. An object counts as corrupt only if every attempt fails its check.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ enum RetryStrategy {
     Straight,
     /// The same once more.
     Again,
-    /// In two halves, over other connections: a cache on the way that holds a damaged answer does not have these.
+    /// In two halves, over other connections, to bypass a proxy that has cached a corrupt response.
     Halves,
 }
 
@@ -214,14 +215,14 @@ impl Inner {
             Err(FetchError::Missing { reason, .. }) => Err(failed(reason)),
             // A store refuses a range that goes beyond the object's end.
             Err(error @ FetchError::Store { .. }) => {
-                Err(self.cut_off(entry).await.map_or(error, failed))
+                Err(self.describe_truncation(entry).await.map_or(error, failed))
             }
             loaded => loaded,
         }
     }
 
     /// Says so if an object has lost its end.
-    async fn cut_off(&self, entry: &RemoteLogSegmentMetadata) -> Option<String> {
+    async fn describe_truncation(&self, entry: &RemoteLogSegmentMetadata) -> Option<String> {
         for (extent, kind) in entry.extents() {
             let object = entry.object_of(extent, kind);
             let wanted = extent.offset.saturating_add(extent.length);
@@ -267,9 +268,9 @@ impl Inner {
     ) -> Result<T, FetchError> {
         let _permit = self.loads.acquire().await;
         self.throttle.acquire(pieces.length).await;
-        let mut damage = None;
+        let mut corruption = None;
         for strategy in RETRY_STRATEGIES {
-            if damage.is_some() {
+            if corruption.is_some() {
                 tokio::time::sleep(PAUSE).await;
             }
             let got = self.get(pieces, strategy).await;
@@ -278,11 +279,11 @@ impl Inner {
                 Ok(checked) => return Ok(checked),
                 Err(error) => {
                     self.stats.damaged.fetch_add(1, Ordering::Relaxed);
-                    damage = Some(error);
+                    corruption = Some(error);
                 }
             }
         }
-        Err(damage.unwrap_or_else(|| FetchError::Store {
+        Err(corruption.unwrap_or_else(|| FetchError::Store {
             key: pieces.key(),
             reason: "nothing was requested".into(),
         }))

@@ -1,9 +1,10 @@
 //! Chunks of remote segments: in memory, below it on disk, below that a shared ranged GET.
 //!
-//! Bytes that arrive damaged are fetched again before they count as damaged ([`loading`]).
+//! Bytes that fail their checksum are fetched again before they count as corrupt ([`loading`]).
 //! A chunk is loaded once, however many readers ask for it. [`crate::streams`] holds the chunks that are read ahead.
-//! Failures are not kept. Memory keeps the chunks that were used last (`moka`, LRU: admission by frequency would refuse
-//! chunks that were just fetched ahead). The disk takes the chunks that memory drops, as long as it has room and time.
+//! Failures are not cached. Memory keeps the chunks that were used last (`moka`, LRU: admission by
+//! frequency would reject chunks that were just read ahead). The disk takes the chunks that memory
+//! evicts, as long as it has space and keeps up.
 //! Otherwise it takes only chunks that had to be fetched from the bucket a second time, so that one long scan does not drive out
 //! what is read again. Loading, checking and decoding run on the threads that the
 //! cache was given.
@@ -82,7 +83,7 @@ pub struct CacheStats {
     pub hits: AtomicU64,
     pub misses: AtomicU64,
     pub evictions: AtomicU64,
-    /// Answers of the store whose checksum did not fit.
+    /// Responses of the store with a wrong checksum.
     pub damaged: AtomicU64,
 }
 
@@ -156,7 +157,7 @@ struct Inner {
     fetched: RecentKeys,
     stats: Arc<CacheStats>,
     tasks: TaskTracker,
-    /// Ends loads that are under way.
+    /// Cancels the loads in flight.
     stop: CancellationToken,
     threads: Handle,
 }
@@ -198,7 +199,7 @@ impl ChunkCache {
 
                 if let Some(disk) = &below
                     && !disk.is_busy()
-                    && disk.has_room_for(*key, chunk.len() as u64)
+                    && disk.has_space_for(*key, chunk.len() as u64)
                 {
                     disk.put(*key, chunk, &writers);
                 }
@@ -457,7 +458,7 @@ impl ChunkCache {
         }
     }
 
-    /// Ends loads that are under way, also those that a low rate keeps waiting.
+    /// Cancels the loads in flight, including those that wait for a low rate limit.
     pub async fn shutdown(&self) {
         self.inner.stop.cancel();
         self.inner.tasks.close();

@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 /// The timer cannot wait for less. The bytes still count, so later ones wait longer.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 
-/// Where cold bytes are on their way. Each has the whole pace.
+/// The direction in which remote bytes move. Each direction may use the whole rate.
 #[derive(Clone, Copy, Debug)]
 pub enum Way {
     FromBucket,
     ToReader,
 }
 
-/// Sets the pace of cold bytes.
+/// Limits the rate of remote reads.
 pub struct Governor {
     pace: Mutex<Pace>,
     /// Responses that wait in [`Governor::pass`].

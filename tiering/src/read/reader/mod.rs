@@ -33,7 +33,7 @@ pub type DecodeHeader = fn(&[u8]) -> Option<BatchOutline>;
 /// Bytes that a header needs.
 pub const HEADER_BYTES: u64 = 61;
 
-/// Whole batches, in order, as slices of chunks; a batch may be cut over two slices.
+/// Whole batches, in order, as slices of chunks. A batch may span two slices.
 #[derive(Clone, Debug, Default)]
 pub struct RemoteRecords {
     pub slices: Vec<Bytes>,

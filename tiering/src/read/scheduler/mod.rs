@@ -271,7 +271,7 @@ impl Scheduler {
         let is_spare = !candidates
             .iter()
             .any(|one| !one.is_crowding && (one.stalled_ms.is_some() || one.is_entitled));
-        let room_bytes = |one: &Candidate| {
+        let space_bytes = |one: &Candidate| {
             if one.is_crowding {
                 free_bytes.saturating_sub(shares.reserve_bytes())
             } else {
@@ -285,16 +285,16 @@ impl Scheduler {
             .min_by_key(|one| (one.stalled_ms, one.ticket));
         let next = match stalled {
             Some(first) => {
-                (first.min_bytes <= room_bytes(first) || self.held_bytes == 0).then_some(first)
+                (first.min_bytes <= space_bytes(first) || self.held_bytes == 0).then_some(first)
             }
             None => eligible
-                .filter(|one| one.is_within_share && one.bytes <= room_bytes(one))
+                .filter(|one| one.is_within_share && one.bytes <= space_bytes(one))
                 .min_by_key(|one| one.ticket),
         };
         if let Some(next) = next {
             return Some(self.grant(
                 next.stream,
-                next.bytes.min(room_bytes(next)).max(next.min_bytes),
+                next.bytes.min(space_bytes(next)).max(next.min_bytes),
             ));
         }
         if candidates.is_empty() || now_ms < self.next_search_ms {

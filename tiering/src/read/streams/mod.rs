@@ -382,12 +382,12 @@ impl RemoteFetch {
         {
             return Poll::Ready(Ok(None));
         }
-        let has_room = !self.streams.is_full(state)
+        let has_space = !self.streams.is_full(state)
             || state
                 .readers
                 .get(&self.reader)
                 .is_some_and(|reader| reader.partitions.len() < GUARANTEED_PARTITIONS);
-        if has_room && let Some(id) = state.open(Stream::new(self.reader, read, start_offset)) {
+        if has_space && let Some(id) = state.open(Stream::new(self.reader, read, start_offset)) {
             self.ask(state, id, read);
         }
         Poll::Pending

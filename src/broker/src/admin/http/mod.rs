@@ -33,7 +33,7 @@ use strandline_node::security::{Authorization, ListenerSecurity, follow_keys};
 use strandline_node::telemetry::disconnects::Disconnects;
 use strandline_quorum::Quorum;
 use strandline_security::SecurityProtocol;
-use strandline_tiering::orphans::SweepError;
+use strandline_tiering::orphans::OrphanScanError;
 use strandline_types::BrokerId;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -319,7 +319,7 @@ async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
     };
     let (status, reason) = match look_for_orphans(recovery, request).await {
         Ok(report) => return Json(report).into_response(),
-        Err(error @ OrphanError::Sweep(SweepError::TooMany { .. })) => {
+        Err(error @ OrphanError::Sweep(OrphanScanError::TooMany { .. })) => {
             let reason = format!("{error} (--force deletes them)");
             (StatusCode::CONFLICT, reason)
         }

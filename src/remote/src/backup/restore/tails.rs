@@ -112,7 +112,7 @@ impl TailRestorer {
         runs.retain(|run| run.end_offset > missing.start && run.end_offset <= missing.end);
         for runs in runs.chunks(RUNS_AHEAD) {
             let bytes = runs.iter().map(|run| run.length).sum();
-            let _room = tier.uploader.memory.room(bytes).await;
+            let _reservation = tier.uploader.memory.reserve(bytes).await;
             let reads: Vec<_> = runs
                 .iter()
                 .map(|&run| {

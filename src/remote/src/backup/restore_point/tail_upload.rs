@@ -169,11 +169,11 @@ impl TailUpload {
         logs: &Logs,
     ) -> Result<Written, RecoveryError> {
         let has_bytes = tails.iter().any(|(_, tail)| !tail.missing().is_empty());
-        let _room = self
+        let _reservation = self
             .tier
             .uploader
             .memory
-            .room(if has_bytes { BUNDLE_BYTES } else { 0 })
+            .reserve(if has_bytes { BUNDLE_BYTES } else { 0 })
             .await;
         let mut written = Written::default();
         for (id, mut tail) in tails {

@@ -51,7 +51,7 @@ impl Recovery {
         }
         let image = self.current_image().await?;
         wait_until_current(&self.node, &self.partitions).await;
-        let _room = self.tier.uploader.memory.room(BUNDLE_BYTES).await;
+        let _reservation = self.tier.uploader.memory.reserve(BUNDLE_BYTES).await;
         let mut writer = TailBundleWriter::new(&self.tier, point, began, TailBundleId::fresh);
         for (id, earlier) in earlier {
             match self.last_tail(&image, id, &earlier, &mut writer).await {

@@ -53,7 +53,7 @@ impl Step<'_> {
             TierRequest::new(&image, entry.partition, leader, action)
         });
         match writer.finish().await?.pop_first() {
-            Some((_, refusal)) => Err(SubmitError::Refused(refusal).into()),
+            Some((_, rejection)) => Err(SubmitError::Refused(rejection).into()),
             None => Ok(source),
         }
     }

@@ -249,7 +249,7 @@ impl Step<'_> {
         Ok(building.await?)
     }
 
-    /// No checksum vouches for a marker, so only the leader and the remote segments are asked.
+    /// No recorded checksum covers a marker, so only the leader and the remote segments are read.
     async fn aborted_transactions(
         &mut self,
         entry: &RemoteLogSegmentMetadata,

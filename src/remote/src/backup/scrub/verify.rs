@@ -1,5 +1,6 @@
-//! Compares what the metadata say of the cold tier with the bucket, for `tier status --verify`: every manifest page with the side
-//! objects that it can be made from, and every segment with the sizes of its objects.
+//! Compares the metadata of remote segments with the bucket, for `tier status --verify`: every
+//! manifest page with the side objects that it can be rebuilt from, and every segment with the
+//! sizes of its objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

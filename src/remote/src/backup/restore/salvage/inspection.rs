@@ -24,7 +24,7 @@ use crate::upload::segment_check::BatchCheck;
 const MAX_SIDE_BYTES: u64 = 1 << 30;
 /// One request for a log object. The client for reads has short timeouts.
 const RANGE_BYTES: u64 = 4 << 20;
-/// A log needs room behind its last offset.
+/// A log needs unused offsets above its last one.
 const MAX_OFFSET: i64 = 1 << 62;
 const MAX_PARTITIONS: i32 = 200_000;
 
@@ -45,7 +45,7 @@ pub(super) async fn inspect(
     upload: &ListedUpload,
     memory: &CopyMemory,
 ) -> Result<Inspection, SalvageError> {
-    let _room = memory.room(upload.side_bytes.unwrap_or(0)).await;
+    let _reservation = memory.reserve(upload.side_bytes.unwrap_or(0)).await;
     let first = inspect_once(stores, upload).await?;
     let is_rebuilt = matches!(
         first.segment,

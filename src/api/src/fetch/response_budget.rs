@@ -1,4 +1,5 @@
-//! The room of one answer: the bytes that the request allows, within those that the broker has memory for.
+//! The budget of one response: the bytes that the request allows and that the broker has memory
+//! for.
 
 use strandline_node::limits::memory::{AnswerMemory, Budget, Held};
 use strandline_node::runtime::stop::patience;
@@ -8,23 +9,23 @@ use tokio::time::Instant;
 use super::reader::Reader;
 use crate::Call;
 
-/// How much one answer may still hold.
-pub(super) struct Room<'a> {
+/// The bytes that one response may still take.
+pub(super) struct ResponseBudget<'a> {
     call: &'a Call,
-    budget: &'a Budget,
+    memory_pool: &'a Budget,
     /// Bytes that the request and `fetch.max.bytes` allow.
     limit: usize,
-    /// Bytes of records in the answer so far.
+    /// Bytes of records in the response so far.
     used: usize,
     /// Records did not fit: the partitions behind them are not asked, even if some have records that are small enough.
     is_full: bool,
     /// Until when the first records wait for memory.
     deadline: Instant,
-    /// The memory of the process made the answer smaller than the request allows.
-    is_cut: bool,
+    /// A lack of memory has made the response smaller than the request allows.
+    is_truncated: bool,
 }
 
-impl<'a> Room<'a> {
+impl<'a> ResponseBudget<'a> {
     pub(super) fn new(
         call: &'a Call,
         request: &FetchRequest,
@@ -32,33 +33,33 @@ impl<'a> Room<'a> {
         deadline: Instant,
     ) -> Self {
         let memory = &call.services.memory.answers;
-        let budget = match reader {
+        let memory_pool = match reader {
             Reader::Consumer { .. } => &memory.records,
             Reader::Follower { .. } => &memory.replicas,
         };
         Self {
             call,
-            budget,
-            limit: answer_limit(call, request),
+            memory_pool,
+            limit: response_limit(call, request),
             used: 0,
             is_full: false,
             deadline,
-            is_cut: false,
+            is_truncated: false,
         }
     }
 
-    /// Bytes that the next records of the answer may have.
+    /// Bytes that the next records of the response may have.
     pub(super) fn left(&self) -> usize {
         if self.is_full {
             return 0;
         }
         self.limit
-            .min(AnswerMemory::share(self.budget))
+            .min(AnswerMemory::share(self.memory_pool))
             .saturating_sub(self.used)
     }
 
-    /// Whether the answer has no records yet: the first batch of an answer may exceed every limit, or a large batch
-    /// would block its reader for ever.
+    /// Whether the response has no records yet. Its first batch may exceed every limit, because a
+    /// large batch would otherwise block its reader for ever.
     pub(super) fn is_empty(&self) -> bool {
         self.used == 0
     }
@@ -67,8 +68,8 @@ impl<'a> Room<'a> {
         self.limit
     }
 
-    pub(super) fn is_cut(&self) -> bool {
-        self.is_cut
+    pub(super) fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// Takes the memory for records. The first ones wait for it; later ones are left to the next fetch.
@@ -78,29 +79,29 @@ impl<'a> Room<'a> {
             let patience = patience(&self.call.services.node.stopping, self.deadline);
             tokio::select! {
                 biased;
-                held = self.budget.take_for(holder, bytes) => Some(held),
+                held = self.memory_pool.take_for(holder, bytes) => Some(held),
                 () = patience => None,
             }
         } else {
-            self.budget.try_take_for(holder, bytes)
+            self.memory_pool.try_take_for(holder, bytes)
         };
-        self.is_cut |= held.is_none();
+        self.is_truncated |= held.is_none();
         held
     }
 
-    /// Leaves what room there is to no other partition.
+    /// Gives the rest of the budget to no other partition.
     pub(super) fn fill(&mut self) {
         self.is_full = true;
     }
 
-    /// Counts records that are in the answer.
+    /// Counts records that are in the response.
     pub(super) fn add(&mut self, bytes: usize) {
         self.used += bytes;
     }
 }
 
-/// The most bytes of records that an answer may have, but for its first batch.
-pub(super) fn answer_limit(call: &Call, request: &FetchRequest) -> usize {
+/// The most bytes of records that a response may have, except for its first batch.
+pub(super) fn response_limit(call: &Call, request: &FetchRequest) -> usize {
     let asked = usize::try_from(request.max_bytes).unwrap_or(0);
     asked.min(call.services.node.hot().fetch_max_bytes)
 }
