@@ -27,10 +27,10 @@ pub enum PriceError {
     InvalidValue { key: String, expected: &'static str },
 }
 
-/// The reason why `--what-if` cannot be applied.
+/// The reason why the topic or the `--what-if` of a cost report is invalid.
 #[derive(Debug, Error)]
 #[doc(hidden)]
-pub enum WhatIfError {
+pub enum CostQueryError {
     #[error("{0:?} is not KEY=VALUE")]
     NotAPair(String),
     #[error("{0:?} is given twice")]
@@ -56,4 +56,6 @@ pub enum WhatIfError {
     Rejected(String),
     #[error("--what-if does not apply to the internal topic {0:?}")]
     InternalTopic(String),
+    #[error("topic {0:?} does not exist")]
+    UnknownTopic(String),
 }

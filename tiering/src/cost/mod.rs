@@ -14,7 +14,7 @@ mod usage;
 
 pub use budget::{Archive, CheckBudget, CheckSchedule, SCRUB_OBJECT_BYTES, SCRUB_RANGE_BYTES};
 #[doc(hidden)]
-pub use error::{PriceError, WhatIfError};
+pub use error::{CostQueryError, PriceError};
 pub use estimate::Dollars;
 pub use history::{Counter, RateHistory};
 pub use prices::{ClassPrices, PriceSheet};

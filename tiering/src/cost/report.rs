@@ -7,9 +7,9 @@ use strandline_metadata::config::{RELAY_KEY, STORAGE_CLASS_KEY, storage_classes}
 use strandline_types::is_internal_topic;
 
 use super::budget::{Archive, CheckBudget};
-use super::error::WhatIfError;
+use super::error::CostQueryError;
 use super::estimate::{Dollars, Estimate, GB, request_dollars};
-use super::relay::{RelayEffect, RelayLoad, RelayUsage};
+use super::relay::{RelayEffect, RelayLoad};
 use super::settings::{CostSettings, WhatIf};
 use super::usage::{ClusterUsage, MeasuredUsage, TopicUsage};
 
@@ -93,14 +93,14 @@ impl CostReport {
         measured: &MeasuredUsage,
         topic: Option<&str>,
         what_if: WhatIf,
-    ) -> Result<Self, WhatIfError> {
+    ) -> Result<Self, CostQueryError> {
         let MeasuredUsage {
             usage: cluster,
             checks,
             relay,
         } = measured;
         if let Some(topic) = topic.filter(|topic| is_internal_topic(topic) && !what_if.is_empty()) {
-            return Err(WhatIfError::InternalTopic(topic.into()));
+            return Err(CostQueryError::InternalTopic(topic.into()));
         }
         let prices = &cluster.prices;
         let is_reported = |name: &str| topic.is_none_or(|topic| topic == name);
@@ -181,7 +181,7 @@ impl CostReport {
             }
         }
         if let Some(topic) = topic.filter(|_| topics.is_empty()) {
-            return Err(format!("topic {topic:?} does not exist"));
+            return Err(CostQueryError::UnknownTopic(topic.into()));
         }
         topics.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));
         savings.sort_by(|a, b| b.dollars_per_month.total_cmp(&a.dollars_per_month));

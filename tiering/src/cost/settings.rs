@@ -9,7 +9,7 @@ use strandline_metadata::config::{
     storage_class, topic_def, topic_value,
 };
 
-use super::error::WhatIfError;
+use super::error::CostQueryError;
 
 /// −1 is no limit. A local retention of −2 follows the total one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,13 +59,13 @@ impl CostSettings {
         self.segment_ms.min(self.max_segment_ms.unwrap_or(i64::MAX))
     }
 
-    fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), WhatIfError> {
+    fn set(&mut self, key: &str, value: &str, provider: &str) -> Result<(), CostQueryError> {
         let number = |least: i64| {
             value
                 .parse()
                 .ok()
                 .filter(|number| *number >= least)
-                .ok_or_else(|| WhatIfError::InvalidNumber {
+                .ok_or_else(|| CostQueryError::InvalidNumber {
                     key: key.into(),
                     value: value.into(),
                     least,
@@ -75,7 +75,7 @@ impl CostSettings {
             value
                 .to_lowercase()
                 .parse::<bool>()
-                .map_err(|_| WhatIfError::InvalidBoolean {
+                .map_err(|_| CostQueryError::InvalidBoolean {
                     key: key.into(),
                     value: value.into(),
                 })
@@ -89,17 +89,17 @@ impl CostSettings {
             "segment.bytes" => {
                 topic_def(key)
                     .map_or(Ok(()), |def| def.validate(value))
-                    .map_err(WhatIfError::Rejected)?;
+                    .map_err(CostQueryError::Rejected)?;
                 self.segment_bytes = number(1)?;
             }
             "remote.storage.enable" => self.is_tiered = switch()?,
             RELAY_KEY => drop(switch()?),
             STORAGE_CLASS_KEY | "storage.class" => {
                 self.storage_class = parse_storage_class(value, provider)
-                    .map_err(WhatIfError::Rejected)?
+                    .map_err(CostQueryError::Rejected)?
                     .map(str::to_owned);
             }
-            _ => return Err(WhatIfError::UnknownKey(key.into())),
+            _ => return Err(CostQueryError::UnknownKey(key.into())),
         }
         Ok(())
     }
@@ -111,21 +111,21 @@ pub struct WhatIf(BTreeMap<String, String>);
 
 impl WhatIf {
     #[doc(hidden)]
-    pub fn from_pairs(text: &str) -> Result<Self, WhatIfError> {
+    pub fn from_pairs(text: &str) -> Result<Self, CostQueryError> {
         let mut changes = Self::default();
         for pair in text.split(',') {
             let (key, value) = pair
                 .split_once('=')
-                .ok_or_else(|| WhatIfError::NotAPair(pair.into()))?;
+                .ok_or_else(|| CostQueryError::NotAPair(pair.into()))?;
             let key = key.trim();
             let number = parse_for_key(key, value).transpose();
-            let number = number.map_err(|reason| WhatIfError::InvalidUnit {
+            let number = number.map_err(|reason| CostQueryError::InvalidUnit {
                 key: key.into(),
                 reason,
             })?;
             let value = number.map_or_else(|| value.trim().to_owned(), |number| number.to_string());
             if changes.0.insert(key.to_owned(), value).is_some() {
-                return Err(WhatIfError::Duplicate(key.into()));
+                return Err(CostQueryError::Duplicate(key.into()));
             }
         }
         changes.apply(&CostSettings::default(), "").map(|_| changes)
@@ -143,7 +143,7 @@ impl WhatIf {
         &self,
         settings: &CostSettings,
         provider: &str,
-    ) -> Result<CostSettings, WhatIfError> {
+    ) -> Result<CostSettings, CostQueryError> {
         let mut changed = settings.clone();
         self.0
             .iter()

@@ -44,7 +44,7 @@ pub struct OrphanScanRules {
     pub max_share: f64,
 }
 
-/// Orphans that a report names; of the others it has the number and the bytes.
+/// A report names this many orphans, and only counts the others.
 const NAMED_ORPHANS: usize = 1000;
 
 /// An object that nothing refers to.
@@ -66,10 +66,11 @@ pub struct OrphanScanReport {
     /// Unknown to the image, but younger than the grace period: most likely uploads in flight.
     pub young: u64,
     pub deleted: u64,
-    /// A manifest page or a restore point would have to tell whether anything names these, and cannot be read: they stay.
+    /// Objects that stay, because the manifest page or restore point that may name them cannot be
+    /// read.
     #[serde(default)]
     pub unclear: u64,
-    /// Uploads in parts that nobody will finish.
+    /// Multipart uploads that nobody will finish.
     #[serde(default)]
     pub open_uploads: u64,
     /// The orphans exceed the allowed share, or include a restore point, so a removal would fail.
@@ -211,7 +212,7 @@ pub async fn find_orphans(
     Ok((report, orphans))
 }
 
-/// Where the store cannot list them, a rule of the bucket has to end them.
+/// Finds old multipart uploads. If the store cannot list them, a lifecycle rule must abort them.
 async fn find_uploads(
     id: Option<&str>,
     store: &RemoteStore,
@@ -237,8 +238,8 @@ async fn find_uploads(
     }
 }
 
-/// Removes orphans, but none that `known` names: it is made from an image that is newer than the one they were found with, and
-/// that a majority of the quorum has confirmed.
+/// Removes the orphans that `known` does not name. `known` must come from an image that is newer
+/// than the one of the scan, and that a majority of the quorum has confirmed.
 pub async fn remove_orphans(
     store: &RemoteStore,
     pages: &ChunkCache,

@@ -31,10 +31,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
+use object_store::ObjectStore;
 use object_store::client::HttpClient;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
-use object_store::{ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
 use strandline_types::ObjectName;
 use strandline_types::redact_url;

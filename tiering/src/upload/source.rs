@@ -38,7 +38,8 @@ pub(super) struct LogSource {
     pub(super) length: u64,
     pub(super) part_bytes: u64,
     position: u64,
-    digest: crc_fast::Digest,
+    /// Boxed, because the futures of an upload hold several copies of this struct.
+    digest: Box<crc_fast::Digest>,
     chunks: ChunkChecksums,
     check: Box<dyn SegmentCheck>,
 }
@@ -73,7 +74,7 @@ impl LogSource {
             length,
             part_bytes: PART_BYTES as u64,
             position: 0,
-            digest: crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi),
+            digest: Box::new(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi)),
             chunks: ChunkChecksums::new(chunk_bytes),
             check,
         })

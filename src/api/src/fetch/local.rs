@@ -1,4 +1,4 @@
-//! Reads of hot records, in the order of the request.
+//! Reads local records, in the order of the request.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::reading::{Reading, Throttled};
 use super::response_budget::ResponseBudget;
 use crate::Call;
 
-/// Reads hot records in order.
+/// Adds the local records of each partition to its response.
 pub(super) async fn read_local(
     call: &Call,
     readings: &mut [Reading],

@@ -55,8 +55,8 @@ pub async fn begin(call: Call, body: Bytes) -> Result<PendingResponse, DecodeErr
     .boxed())
 }
 
-/// Waits for the memory of the partitions that a request names. A broker of the cluster does not wait behind clients: it
-/// would suspect its leader.
+/// Waits for the memory of the partitions that a request names. A broker of the cluster does not
+/// queue behind clients, because a late response would make it suspect its leader.
 async fn hold(call: &Call, request: &FetchRequest) -> Result<Option<Held>, Answer> {
     let image = call.image();
     let sender = image.brokers.get(&BrokerId(request.replica_id));
@@ -75,7 +75,7 @@ fn is_from_broker(call: &Call, request: &FetchRequest) -> bool {
             .is_none_or(|rights| rights.sees(AclOperation::ClusterAction, Resource::CLUSTER))
 }
 
-/// The request is the connection's of this `number`.
+/// `number` is the position of the request on its connection.
 async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
     let uses_topic_ids = call.version >= 13;
     let reader = Reader::of(call, &request);
@@ -94,7 +94,8 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
         Ok(context) => context,
         Err(error) => return error_response(call, error),
     };
-    // The session has what it needs, and the fetch may wait: the request's bytes are free from here on.
+    // The session has copied what it needs, and the fetch may wait, so the request's bytes are
+    // freed.
     request.topics = Vec::new();
     request.forgotten = Vec::new();
     request.rack_id = Bytes::new();

@@ -16,7 +16,7 @@ use crate::Call;
 use crate::fetch_session::Visit;
 use crate::look_up::{current_leader, find};
 
-/// Finds the partition and checks epoch and range; decides which tier is asked.
+/// Finds the partition, checks the leader epoch and the offset range, and chooses the tier.
 pub(super) fn start(
     call: &Call,
     visit: Visit,
@@ -171,7 +171,7 @@ fn readable(
     Err(ErrorCode::NotLeaderOrFollower)
 }
 
-/// The metadata names this broker as the leader, though it may have stepped aside.
+/// The metadata names this broker as the leader, though its replica may have resigned.
 fn is_mine(call: &Call, role: &Role) -> bool {
     role.leader.map(|l| l.0) == Some(call.services.node.id())
 }
@@ -193,7 +193,7 @@ fn nearest_replica(call: &Call, partition: &Partition, rack: &str) -> Option<Bro
     state.isr.iter().copied().find(is_here)
 }
 
-/// Refuses a request of a client that knows an older leader epoch, or a newer one.
+/// Rejects the request of a client whose leader epoch is older or newer than the broker's.
 pub(crate) fn check_epoch(claimed: i32, current: i32) -> Result<(), ErrorCode> {
     match claimed {
         -1 => Ok(()),

@@ -236,7 +236,7 @@ fn begin_search(call: &Call, readings: &[Reading]) -> Option<RemoteFetch> {
     Some(fetch)
 }
 
-/// Of a reader that is no connection. Two readers with one id would only share their memory.
+/// The id of a reader that is no connection. Two readers with one id would only share their memory.
 pub(crate) fn reader_id(name: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
 }
@@ -302,7 +302,7 @@ fn end_of_gap(end_offset: Offset, lineage: &[EpochStart]) -> Bytes {
 /// Corrupt bytes are reported as such. An error of the store makes the client retry.
 pub(crate) fn remote_error(error: &FetchError) -> ErrorCode {
     match error {
-        // A lost page is made anew.
+        // The leader rebuilds a lost page.
         FetchError::Store { .. } | FetchError::Missing { .. } | FetchError::Page { .. } => {
             ErrorCode::KafkaStorageError
         }

@@ -1,5 +1,4 @@
-//! The budget of one response: the bytes that the request allows and that the broker has memory
-//! for.
+//! The budget of one response: the bytes that the request and the broker's memory allow.
 
 use strandline_node::limits::memory::{AnswerMemory, Budget, Held};
 use strandline_node::runtime::stop::patience;
@@ -17,7 +16,8 @@ pub(super) struct ResponseBudget<'a> {
     limit: usize,
     /// Bytes of records in the response so far.
     used: usize,
-    /// Records did not fit: the partitions behind them are not asked, even if some have records that are small enough.
+    /// Some records did not fit. Later partitions are not read, even if their records are small
+    /// enough.
     is_full: bool,
     /// Until when the first records wait for memory.
     deadline: Instant,

@@ -38,8 +38,9 @@ fn memory_deadline(reader: &Reader, deadline: Instant, now: Instant) -> Instant 
     deadline.max(now + wait)
 }
 
-/// Waits until there is enough, something failed, or the time is up; then reads. A follower's time is up, too, when it sends another
-/// request behind the one of this `number`: it has partitions that its session lacks.
+/// Waits until enough records are available, a partition has an error, or the deadline has passed,
+/// and then reads. A follower's wait also ends when it sends a request after the one of this
+/// `number`, because it then has partitions that its session lacks.
 pub(super) async fn collect(
     call: &Call,
     request: &FetchRequest,
@@ -142,7 +143,7 @@ pub(super) async fn collect(
             _ = tokio::time::timeout_at(until, watch.woken()) => {}
             () = remote.arrival() => {}
             () = call.peer.more_than(number), if is_follower => deadline = Instant::now(),
-            // When the broker stops, too.
+            // The broker's stop also ends the wait.
             () = call.services.node.stopping.cancelled() => {}
         }
     }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 use strandline_metadata::recovery::{PointRequest, PointState};
 use strandline_security::authorizer::Resource;
-use strandline_tiering::cost::{CostReport, PriceSheet, WhatIf, WhatIfError};
+use strandline_tiering::cost::{CostQueryError, CostReport, PriceSheet, WhatIf};
 use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 use strandline_types::is_internal_topic;
@@ -63,7 +63,7 @@ impl UserClient {
 
     pub async fn cost(self, query: CostQuery) -> Reply {
         let what_if = query.what_if.as_deref().map(WhatIf::from_pairs);
-        let invalid = |error: WhatIfError| ConsoleError::Invalid(error.to_string());
+        let invalid = |error: CostQueryError| ConsoleError::Invalid(error.to_string());
         let what_if = what_if.transpose().map_err(invalid)?;
         let listeners = &self.services().listeners;
         let address = listeners.address_for_clients().unwrap_or_default();

@@ -9,7 +9,7 @@ use strandline_metadata::ClusterRecord;
 use strandline_metadata::config::{ConfigDef, broker_or_listener_def};
 use strandline_metadata::controller::{other_remote_stores, remote_store_key};
 use strandline_metadata::{ClusterImage, ConfigResource, MetadataRecord, RecordExtension};
-use strandline_types::{ObjectName, TimestampMs, TopicIdPartition};
+use strandline_types::{ObjectName, TopicIdPartition};
 
 use super::tail::{Run, Tail};
 use crate::crc32c;

@@ -1,9 +1,11 @@
-//! Chunks on a local disk: one file a chunk, least recently used out first, a CRC on every read.
+//! Caches chunks on a local disk, one in each file. Evicts the least recently used chunk, and
+//! checks a CRC on every read.
 //!
-//! File: `STRCHNK1`, length u32, CRC-32C u32 (big endian), the bytes; named `<segment>-<chunk>.chunk` in one of 256
-//! folders. Written as `.tmp` and renamed; at start chunks are counted and `.tmp` files of chunks go. A directory with any
-//! other file is refused, and nothing in it is touched: it was named by mistake. Nothing here is needed:
-//! every failure only means a fetch from the bucket.
+//! A file has `STRCHNK1`, length u32, CRC-32C u32 (big endian), and the bytes. It is named
+//! `<segment>-<chunk>.chunk`, in one of 256 folders, and is written as `.tmp` and renamed. The
+//! start counts the chunks and removes their `.tmp` files. A directory with any other file was
+//! named by mistake, so the cache rejects it and touches nothing in it. Any failure of the cache
+//! only costs a GET.
 //!
 //! The cache is limited by its setting and by the free space of its file system ([`super::space`]).
 //! The cache measures that space before each write, and shrinks when the logs beside it grow.
@@ -121,7 +123,7 @@ impl Index {
 }
 
 impl DiskCache {
-    /// Opens a directory of our own; counts the chunks that an earlier process left.
+    /// Opens the cache's directory, and counts the chunks that an earlier process has left.
     pub fn open(directory: &Path, limit_bytes: u64) -> Result<Self, DiskCacheError> {
         let failed = |source| DiskCacheError::Io {
             path: directory.to_path_buf(),
@@ -154,7 +156,8 @@ impl DiskCache {
         Ok(cache)
     }
 
-    /// Whether `open` would take this directory: one that is not there yet, or one with nothing but files of the cache.
+    /// Whether `open` would accept this directory: it does not exist yet, or has only files of the
+    /// cache.
     pub fn check(directory: &Path) -> Result<(), DiskCacheError> {
         match look(directory) {
             Err(DiskCacheError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
@@ -208,7 +211,7 @@ impl DiskCache {
             .join(format!("{name}-{chunk}.chunk"))
     }
 
-    /// A chunk, if it is there and undamaged.
+    /// A chunk, if the cache has it and its CRC is right.
     pub async fn get(self: &Arc<Self>, key: ChunkKey, wanted_crc: u32) -> Option<Bytes> {
         self.get_from(key, 0, wanted_crc).await
     }

@@ -18,7 +18,6 @@ use super::buffer::Buffer;
 use super::loading::fetch_error;
 use super::{FetchError, Inner};
 use crate::read::governor::Way;
-use crate::read::scheduler::HedgeBudget;
 
 /// The sender is dropped if the response ends before the range does.
 pub(super) type WantedRange = (Range<u64>, oneshot::Sender<Result<Bytes, FetchError>>);

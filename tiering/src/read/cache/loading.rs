@@ -22,11 +22,11 @@ use crate::side::{ChunkRange, SideObject, is_replacement, replaced_by};
 use crate::store::{RemoteStore, describe};
 use crate::{combine_crc32c, crc32c};
 
-/// How a range is asked for.
+/// The way in which a range is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RetryStrategy {
     Straight,
-    /// The same once more.
+    /// The same request again.
     Again,
     /// In two halves, over other connections, to bypass a proxy that has cached a corrupt response.
     Halves,
@@ -37,7 +37,7 @@ const RETRY_STRATEGIES: [RetryStrategy; 3] = [
     RetryStrategy::Again,
     RetryStrategy::Halves,
 ];
-/// Before the bytes are fetched again.
+/// The pause before the bytes are fetched again.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl RetryStrategy {
@@ -59,7 +59,7 @@ pub(super) struct Piece<'a> {
     pub range: Range<u64>,
 }
 
-/// Bytes that lie one behind the other, in one object or in several.
+/// Consecutive bytes, in one object or in several.
 pub(super) struct Pieces<'a> {
     pub pieces: Vec<Piece<'a>>,
     length: u64,
@@ -221,7 +221,7 @@ impl Inner {
         }
     }
 
-    /// Says so if an object has lost its end.
+    /// The text of the error, if an object of the entry is truncated.
     async fn describe_truncation(&self, entry: &RemoteLogSegmentMetadata) -> Option<String> {
         for (extent, kind) in entry.extents() {
             let object = entry.object_of(extent, kind);
@@ -259,8 +259,8 @@ impl Inner {
         self.get_checked(&pieces, check).await
     }
 
-    /// The bytes of a range, as soon as `check`, which is handed their CRC-32C too, takes them. An error of the store is
-    /// the caller's to try again; nothing is known of the bytes then.
+    /// The bytes of a range, as soon as `check` accepts them and their CRC-32C. The caller retries
+    /// an error of the store, which says nothing about the bytes.
     async fn get_checked<T>(
         &self,
         pieces: &Pieces<'_>,
@@ -311,7 +311,7 @@ impl Inner {
                 while let Some(run) = body.try_next().await? {
                     self.governor.pass(Way::FromBucket, run.len()).await;
                     checksum.update(&run);
-                    // Bytes beyond the range that was asked for are not kept; their checksum will not fit.
+                    // Bytes beyond the requested range are dropped, and the checksum then fails.
                     if (buffer.len() + run.len()) as u64 <= pieces.length {
                         buffer.extend_from_slice(&run);
                     }

@@ -1,12 +1,12 @@
-//! Chunks of remote segments: in memory, below it on disk, below that a shared ranged GET.
+//! Serves the chunks of remote segments from memory, from disk, or with a shared ranged GET.
 //!
 //! Bytes that fail their checksum are fetched again before they count as corrupt ([`loading`]).
-//! A chunk is loaded once, however many readers ask for it. [`crate::streams`] holds the chunks that are read ahead.
-//! Failures are not cached. Memory keeps the chunks that were used last (`moka`, LRU: admission by
-//! frequency would reject chunks that were just read ahead). The disk takes the chunks that memory
-//! evicts, as long as it has space and keeps up.
-//! Otherwise it takes only chunks that had to be fetched from the bucket a second time, so that one long scan does not drive out
-//! what is read again. Loading, checking and decoding run on the threads that the
+//! A chunk is loaded once, however many readers ask for it. [`crate::streams`] holds the chunks
+//! that are read ahead. Failures are not cached. Memory keeps the chunks that were used last
+//! (`moka`, LRU: admission by frequency would reject chunks that were just read ahead). The disk
+//! takes the chunks that memory evicts, as long as it has space and keeps up. Otherwise the disk
+//! takes only chunks that were downloaded a second time, so that one long scan does not evict the
+//! chunks that are read repeatedly. Loading, checking and decoding run on the threads that the
 //! cache was given.
 
 mod buffer;
@@ -52,7 +52,7 @@ use crate::throttle::Throttle;
 /// One chunk of one attempt's log object. Attempts are never written twice, so a key never changes its bytes.
 pub type ChunkKey = (RemoteLogSegmentId, u64);
 
-/// Why remote bytes could not be had.
+/// The reason why a remote read has failed.
 #[derive(Clone, Debug, Error)]
 pub enum FetchError {
     /// The store failed; the same read may succeed later.
@@ -70,7 +70,7 @@ pub enum FetchError {
     },
     #[error("{key}: {reason}")]
     Side { key: String, reason: Arc<SideError> },
-    /// The metadata of old segments are not known; nothing says that there are none.
+    /// A manifest page is missing or corrupt, so its segments are unknown. They may well exist.
     #[error("{key}: {reason}")]
     Page { key: String, reason: String },
     #[error("{key}: the log object has no byte {position}")]
@@ -308,7 +308,7 @@ impl ChunkCache {
         .map_err(Arc::unwrap_or_clone)
     }
 
-    /// The page of an entry that stands for one, checked.
+    /// The manifest page of an entry, checked.
     pub async fn page(
         &self,
         entry: &RemoteLogSegmentMetadata,
@@ -364,7 +364,7 @@ impl ChunkCache {
         self.inner.pages.invalidate(&id).await;
     }
 
-    /// One chunk, from the nearest place that has it, checked.
+    /// One checked chunk, from memory, the disk or the bucket.
     pub async fn chunk(
         &self,
         segment: &RemoteLogSegmentMetadata,

@@ -1,4 +1,4 @@
-//! Which chunks were fetched from the bucket lately: a bounded set that forgets the oldest.
+//! A bounded set of the chunks that were downloaded recently. The oldest leaves first.
 
 use std::collections::{HashSet, VecDeque};
 

@@ -36,7 +36,7 @@ impl Drop for WaitingReader<'_> {
 }
 
 impl Governor {
-    /// However long producers wait, so many bytes a second leave.
+    /// The rate never falls below this many bytes per second, however long producers wait.
     pub fn start(least_bytes_per_second: u64) -> io::Result<Self> {
         Ok(Self {
             pace: Mutex::new(Pace::new(least_bytes_per_second, Instant::now())),
@@ -44,12 +44,12 @@ impl Governor {
         })
     }
 
-    /// A produce request waits, so the pace holds even before its response.
+    /// Notes that a produce request is in flight, so that the limit applies before its response.
     pub fn note_hot(&self) {
         self.pace.lock().note_producer(Instant::now());
     }
 
-    /// A produce request of so many `bytes`, which arrived at `began`, has its response.
+    /// Notes the response to a produce request of so many `bytes`, which arrived at `began`.
     pub fn note_produce(&self, bytes: usize, began: Instant) {
         let now = Instant::now();
         let latency = now.saturating_duration_since(began);

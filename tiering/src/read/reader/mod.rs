@@ -135,8 +135,8 @@ impl RemoteReader {
         }))
     }
 
-    /// The lineage up to the segment's end (`leader-epoch-checkpoint`) and the producer state there (`.snapshot`), for a
-    /// replica whose log begins behind it.
+    /// The leader epochs (`leader-epoch-checkpoint`) and the producer state (`.snapshot`) at the
+    /// segment's end, for a replica whose log begins after the segment.
     pub async fn state_at_end(
         &self,
         segment: &RemoteLogSegmentMetadata,
@@ -172,7 +172,7 @@ impl RemoteReader {
                 b.max_timestamp_ms >= timestamp_ms && b.last_offset >= from
             })
             .await?;
-        // Behind the end of a segment that was shortened, its object holds another history.
+        // The object of a truncated segment holds a diverging history beyond the segment's end.
         let batch = open
             .batches(position..position + 1, segment.end_offset, 0)
             .await?;
