@@ -16,7 +16,11 @@ const LAYERS: &[(&str, &[&str])] = &[
         "broker",
         &["server", "admin", "console", "pools", "network"],
     ),
-    ("services", &["coordinators", "balancing", "cluster"]),
+    ("cluster", &["balancing", "membership"]),
+    (
+        "coordinator-runtime",
+        &["transactions", "share", "groups", "runtime"],
+    ),
     (
         "node",
         &[

@@ -9,6 +9,8 @@ mod fetch_sessions;
 mod full_pools;
 #[cfg(target_os = "linux")]
 mod hung_disks;
+#[cfg(target_os = "linux")]
+mod hung_metadata_logs;
 mod job;
 mod lanes;
 mod long_requests;
