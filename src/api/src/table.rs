@@ -118,12 +118,16 @@ macro_rules! message {
     };
 }
 
+/// The requests with which a new connection negotiates versions, authenticates and learns the brokers.
+const BOOTSTRAP_REQUESTS: u64 = 8;
+
 /// The same, for a response that directs clients to leaders. A stale one would keep a client at this broker,
-/// and only the end of its connection makes every client ask another.
+/// and only the end of its connection makes every client ask another. The first `$served` requests of
+/// a connection are served all the same, because its client may know no other broker yet.
 macro_rules! routing {
-    ($handler:path) => {
+    ($handler:path, $served:expr) => {
         Handler::Message(|call, body| {
-            if call.services.node.quorum.is_left_behind() {
+            if call.services.node.quorum.is_left_behind() && call.peer.sent() > $served {
                 let reason =
                     "this broker's metadata are out of date, because its metadata log hangs";
                 return Ok(
@@ -185,7 +189,10 @@ static TABLE: &[Api] = &[
     api(ApiKey::Produce, Handler::Produce),
     api(ApiKey::Fetch, Handler::Fetch),
     query(ApiKey::ListOffsets, message!(list_offsets::list_offsets)),
-    query(ApiKey::Metadata, routing!(metadata::metadata)),
+    query(
+        ApiKey::Metadata,
+        routing!(metadata::metadata, BOOTSTRAP_REQUESTS),
+    ),
     api(
         ApiKey::OffsetCommit,
         message_with!(
@@ -204,7 +211,10 @@ static TABLE: &[Api] = &[
             |_, writer, response| by_topic_id::encode_offset_fetch(writer, response)
         ),
     ),
-    query(ApiKey::FindCoordinator, routing!(groups::find_coordinator)),
+    query(
+        ApiKey::FindCoordinator,
+        routing!(groups::find_coordinator, 0),
+    ),
     api(ApiKey::JoinGroup, message!(groups::join_group)),
     api(ApiKey::Heartbeat, message!(groups::heartbeat)),
     api(ApiKey::LeaveGroup, message!(groups::leave_group)),
