@@ -10,8 +10,7 @@ use syn::{GenericArgument, Item, PathArguments, PathSegment, Type};
 use crate::source::{is_test, production, repository};
 
 const FILE: &str = "tests/tidy/string_errors.tsv";
-const HEAD: &str =
-    "# The most `Result<_, String>` that a crate may have. See string_errors.rs.\n";
+const HEAD: &str = "# The most `Result<_, String>` that a crate may have. See string_errors.rs.\n";
 
 #[derive(Default)]
 struct Counter(usize);

@@ -134,7 +134,9 @@ fn replaced_word(text: &str) -> Option<&'static str> {
     }
     words.push(' ');
     let is_used = |old: &&str| words.contains(&format!(" {old} "));
-    let found = REPLACED_WORDS.iter().find(|(old, _)| old.iter().any(is_used));
+    let found = REPLACED_WORDS
+        .iter()
+        .find(|(old, _)| old.iter().any(is_used));
     found.map(|(_, new)| *new)
 }
 
@@ -166,7 +168,9 @@ fn identifiers_and_comments_use_the_terms_of_kafka() {
         let source = std::fs::read_to_string(repository().join(&file.path));
         for line in source.expect("the file can be read").lines() {
             // A name in backticks is checked where the code has it.
-            let prose = comment(line).into_iter().flat_map(|c| c.split('`').step_by(2));
+            let prose = comment(line)
+                .into_iter()
+                .flat_map(|c| c.split('`').step_by(2));
             texts.extend(prose.map(str::to_owned));
         }
         for text in texts.difference(&released) {

@@ -13,7 +13,7 @@ use strandline_wire::ErrorCode;
 
 use super::Call;
 use super::failure::{Failure, invalid_request};
-use strandline_services::cluster::cordon::report_cordon;
+use strandline_cluster::membership::cordon::report_cordon;
 
 /// `command` alters or replaces the settings of the broker `id`, or those of all brokers.
 pub(crate) async fn commit(

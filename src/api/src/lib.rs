@@ -66,7 +66,7 @@ pub use self::produce::ConnectionAdmission;
 pub use self::services::Services;
 use self::table::Handler;
 use crate::response::PendingResponse;
-use strandline_services::cluster::error_codes::{refusal_code, submit_error};
+use strandline_cluster::membership::error_codes::{controller_error_code, submit_error};
 
 pub const CONSOLE_CLIENT_ID: &str = "strandline-console";
 

@@ -18,7 +18,7 @@ use strandline_wire::ErrorCode;
 use super::failure::WithError;
 use super::metadata::ids;
 use super::topics::broker_ids;
-use super::{Call, refusal_code, text};
+use super::{Call, controller_error_code, text};
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
@@ -29,7 +29,7 @@ fn told(result: &Result<(), Refusal>) -> (ErrorCode, Option<String>) {
         Ok(()) => (ErrorCode::None, None),
         // Kafka has no text for this one.
         Err(Refusal::NoReassignmentInProgress) => (ErrorCode::NoReassignmentInProgress, None),
-        Err(refusal) => (refusal_code(refusal), Some(refusal.to_string())),
+        Err(refusal) => (controller_error_code(refusal), Some(refusal.to_string())),
     }
 }
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use strandline_cluster::balancing::ReportRequest;
+use strandline_coordinator_runtime::share::ShareRequest;
+use strandline_coordinator_runtime::transactions::StatusRequest;
 use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
 use strandline_remote::RecoveryRequest;
 use strandline_remote::relay::ReadSection;
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_replica::{KnownProducers, SlowReplicas};
-use strandline_services::balancing::ReportRequest;
-use strandline_services::coordinators::share::ShareRequest;
-use strandline_services::coordinators::transactions::StatusRequest;
 
 use crate::forwarding::ConsoleRequest;
 use crate::share::{AppendDeadLetters, copy_share_offsets};

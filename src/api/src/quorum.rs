@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use strandline_metadata::METADATA_TOPIC;
-use strandline_quorum::{MemberProgress, VoterChange, VoterRefusal};
+use strandline_quorum::{MemberProgress, VoterChange, VoterChangeError};
 use strandline_wire::ErrorCode;
 
 use super::failure::{Failure, WithError};
@@ -138,11 +138,11 @@ async fn change_voter(
         return Ok(());
     };
     let code = match &refusal {
-        VoterRefusal::Duplicate(_) => ErrorCode::DuplicateVoter,
-        VoterRefusal::NotFound(_) => ErrorCode::VoterNotFound,
-        VoterRefusal::Invalid(_) => ErrorCode::InvalidRequest,
-        VoterRefusal::TimedOut(_) => ErrorCode::RequestTimedOut,
-        VoterRefusal::NotLeader => ErrorCode::NotLeaderOrFollower,
+        VoterChangeError::Duplicate(_) => ErrorCode::DuplicateVoter,
+        VoterChangeError::NotFound(_) => ErrorCode::VoterNotFound,
+        VoterChangeError::Invalid(_) => ErrorCode::InvalidRequest,
+        VoterChangeError::TimedOut(_) => ErrorCode::RequestTimedOut,
+        VoterChangeError::NotLeader => ErrorCode::NotLeaderOrFollower,
     };
     Err((code, refusal.to_string()))
 }

@@ -13,7 +13,7 @@ use strandline_types::scram::ScramMechanism;
 use strandline_wire::{ErrorCode, StrBytes};
 
 use super::failure::{Failure, WithError};
-use super::{Call, refusal_code, text, times_named};
+use super::{Call, controller_error_code, text, times_named};
 
 fn unnamed() -> Failure {
     let reason = "Username must not be empty";
@@ -138,7 +138,7 @@ pub async fn alter_user_scram_credentials(
         let failure = match &decided {
             Err(failure) => Some(failure.clone()),
             Ok(results) => match results.get(number) {
-                Some(Err(refusal)) => Some((refusal_code(refusal), refusal.to_string())),
+                Some(Err(refusal)) => Some((controller_error_code(refusal), refusal.to_string())),
                 _ => None,
             },
         };

@@ -15,13 +15,13 @@ use super::fetch_session::FetchSessions;
 use super::forwarding::Outbox;
 use super::telemetry::ClientTelemetry;
 use super::traffic::Traffic;
+use strandline_cluster::balancing::Balancer;
+use strandline_cluster::membership::TopicCreator;
+use strandline_coordinator_runtime::groups::Groups;
+use strandline_coordinator_runtime::share::ShareService;
+use strandline_coordinator_runtime::transactions::TransactionService;
 use strandline_remote::Recovery;
 use strandline_remote::Tier;
-use strandline_services::balancing::Balancer;
-use strandline_services::cluster::TopicCreator;
-use strandline_services::coordinators::Groups;
-use strandline_services::coordinators::share::ShareService;
-use strandline_services::coordinators::transactions::TransactionService;
 
 pub struct Services {
     pub node: Arc<Node>,

@@ -39,14 +39,14 @@ pub mod restore {
 
 /// The responses of the routes under `/cluster`.
 pub mod operations {
-    pub use strandline_remote::ScrubCoverage;
-    pub use strandline_services::balancing::{
+    pub use strandline_cluster::balancing::{
         BalancePlan, BrokerChange, BrokerStatus, ClusterHealth, ClusterStatus, ClusterTierStatus,
         DecommissionProgress, ListedMove, Operations, QuorumStatus, Share, StopVerdict,
         VoterStatus,
     };
     #[doc(hidden)]
-    pub use strandline_services::balancing::{ClusterPools, ClusterReport, FullPool};
+    pub use strandline_cluster::balancing::{ClusterPools, ClusterReport, FullPool};
+    pub use strandline_remote::ScrubCoverage;
 }
 
 /// The responses of the routes under `/links`.

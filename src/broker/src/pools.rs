@@ -2,10 +2,10 @@
 //! alert, and `cluster status` names it while it is full.
 
 use strandline_api::Services;
+use strandline_coordinator_runtime::groups::memory_pools;
 use strandline_metadata::config::keys;
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_remote::Tier;
-use strandline_services::coordinators::memory_pools;
 
 use crate::network::SocketServer;
 

@@ -8,11 +8,11 @@ use minicbor::{Decode, Encode};
 use strandline_coordinator::{
     CommitPartition, GroupCoordinator, MemberIdentity, OffsetAndMetadata, Outcome, Reply,
 };
+use strandline_coordinator_runtime::runtime::partition_for;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::COPIED_EPOCH;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::peer::PeerRequest;
-use strandline_services::coordinators::partition_for;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, Offset, TopicIdPartition, TopicPartition};
 use strandline_wire::ErrorCode;
 

@@ -30,6 +30,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use strandline_cluster::membership::TopicCreator;
+use strandline_coordinator_runtime::groups::Groups;
 use strandline_metadata::link::{Link, LinkAction, LinkCommand};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use strandline_node::Node;
@@ -37,8 +39,6 @@ use strandline_quorum::SubmitError;
 use strandline_remote::Tier;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
-use strandline_services::cluster::TopicCreator;
-use strandline_services::coordinators::Groups;
 use strandline_types::sync::Mutex;
 use strandline_types::{TopicId, TopicIdPartition};
 use tokio::task::{AbortHandle, JoinSet};

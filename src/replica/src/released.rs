@@ -144,11 +144,6 @@ impl Partition {
         self.try_take_space(bytes)
     }
 
-    #[doc(hidden)]
-    pub fn lack_of_room(&self) -> &'static str {
-        self.no_space_message()
-    }
-
     /// Whether the log cleaner may write to the disk.
     pub fn has_room_to_clean(&self) -> bool {
         self.has_space_to_clean()

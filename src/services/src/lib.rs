@@ -8,8 +8,6 @@ pub mod balancing {
         ClusterHealth, ClusterStatus, ClusterTierStatus, DecommissionProgress, ListedMove,
         Operations, QuorumStatus, ReportRequest, Share, StopRule, StopVerdict, VoterStatus,
     };
-    #[doc(hidden)]
-    pub use strandline_cluster::balancing::{ClusterPools, ClusterReport, FullPool};
 }
 
 /// Registration, the active controller's duties, producer ids and topic creation.
@@ -39,8 +37,6 @@ pub mod cluster {
 
 /// Group, share and transaction coordinators.
 pub mod coordinators {
-    #[doc(hidden)]
-    pub use strandline_coordinator_runtime::groups::memory_pools;
     pub use strandline_coordinator_runtime::groups::{
         GroupCluster, GroupMemoryWarning, Groups, ShareFetchConfig, end_offsets, start_offsets,
     };

@@ -7,7 +7,7 @@ use strandline_wire::{ErrorCode, StrBytes};
 
 use super::super::{Call, text};
 use crate::failure::{Failure, WithError, invalid_request};
-use strandline_services::coordinators::partition_for;
+use strandline_coordinator_runtime::runtime::partition_for;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;

@@ -28,7 +28,7 @@ pub use streams::{streams_group_describe, streams_group_heartbeat};
 
 use super::Call;
 use super::message::AnswerRoom;
-use strandline_services::coordinators::partition_for;
+use strandline_coordinator_runtime::runtime::partition_for;
 
 /// The partition that keeps a group; `NOT_COORDINATOR` where there is none.
 pub(crate) fn home(call: &Call, group: &str) -> Result<i32, ErrorCode> {

@@ -133,7 +133,9 @@ pub(super) fn reject_with_request(
         && let Ok(partition) = find(call, topic, requested.index)
     {
         let connection = call.peer.connection_id();
-        partition.refusals.note_unknown(&header, code, connection);
+        partition
+            .rejected_batches()
+            .note_unknown(&header, code, connection);
     }
     ProducePartitionResponse::error(requested.index, code, Some(message.to_owned()))
 }
@@ -162,7 +164,7 @@ pub(super) async fn admit_batch(
         if code.is_retriable()
             && let Ok(header) = BatchHeader::decode(records)
         {
-            partition.refusals.note(&header, code);
+            partition.rejected_batches().note(&header, code);
         }
         error(code, message)
     };
@@ -179,7 +181,7 @@ pub(super) async fn admit_batch(
         .map_err(|failed| Box::new(ProducePartitionResponse { index, ..*failed }))?;
     batch.origin = origin;
     if let Err((code, message)) = check_capacity(call, &partition, acks, bytes).await {
-        partition.refusals.note(&batch.header, code);
+        partition.rejected_batches().note(&batch.header, code);
         return Err(error(code, Some(message)));
     }
     Ok(AdmittedBatch { partition, batch })
@@ -205,8 +207,8 @@ async fn check_capacity(
     {
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
-    if !partition.take_room(bytes) {
-        let message = partition.lack_of_room().to_owned();
+    if !partition.try_take_space(bytes) {
+        let message = partition.no_space_message().to_owned();
         return Err((ErrorCode::KafkaStorageError, message));
     }
     Ok(())

@@ -108,7 +108,7 @@ async fn append(
             Outcome::Appending { partition, reply }
         }
         Err(error) => {
-            partition.refusals.note(&header, error.code());
+            partition.rejected_batches().note(&header, error.code());
             let message = Some(error.to_string());
             Outcome::Failed(ProducePartitionResponse::error(
                 index,

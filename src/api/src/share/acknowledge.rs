@@ -23,7 +23,7 @@ use strandline_wire::share::{
 use super::check_enabled;
 use crate::Call;
 use crate::look_up::{current_leader, find_led};
-use strandline_services::coordinators::share::LedShare;
+use strandline_coordinator_runtime::share::LedShare;
 
 /// An acknowledgement that is applied and waits for its write.
 pub(super) type Applied = (

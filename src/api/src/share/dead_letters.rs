@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
+use strandline_coordinator_runtime::share::{DeadLetterWriter, DeadLetters};
 use strandline_metadata::ConfigResource;
 use strandline_metadata::config::dead_letters::{
     COPY_KEY, TOPIC_ENABLE_KEY, TOPIC_NAME_KEY, is_enabled,
@@ -21,7 +22,6 @@ use strandline_metadata::config::{TopicConfig, keys};
 use strandline_metadata::controller::Command;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::peer::PeerRequest;
-use strandline_services::coordinators::share::{DeadLetterWriter, DeadLetters};
 use strandline_types::acl::AclOperation;
 use strandline_types::{Offset, Piece, TopicIdPartition};
 use strandline_wire::produce::{ProducePartition, TopicKey};

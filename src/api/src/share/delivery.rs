@@ -32,8 +32,8 @@ use super::reading::{REMOTE_BYTES, ReadRequest, read, remote_records};
 use crate::Call;
 use crate::by_timestamp::find_timestamp;
 use crate::fetch::{RemoteReads, reader_id};
-use strandline_services::coordinators::ShareFetchConfig;
-use strandline_services::coordinators::share::LedShare;
+use strandline_coordinator_runtime::groups::ShareFetchConfig;
+use strandline_coordinator_runtime::share::LedShare;
 
 /// Before a fetch checks again, in memory, whether its member may claim a last attempt.
 const CLAIM_RETRY: Duration = Duration::from_millis(50);

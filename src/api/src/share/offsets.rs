@@ -31,8 +31,8 @@ use crate::groups::{home, home_in};
 use crate::look_up::topic_key;
 use crate::message::AnswerRoom;
 use crate::{Call, Services, text};
+use strandline_coordinator_runtime::groups::end_offsets;
 use strandline_link::CopyShareOffsets;
-use strandline_services::coordinators::end_offsets;
 
 /// The size of a partition in a response.
 const PARTITION_BYTES: usize = 32;

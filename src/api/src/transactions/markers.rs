@@ -11,7 +11,7 @@ use strandline_wire::batch::TransactionResult;
 use strandline_wire::txn_markers::transaction_version;
 
 use crate::Call;
-use strandline_services::coordinators::transactions::{Destination, write_markers};
+use strandline_coordinator_runtime::transactions::{Destination, write_markers};
 
 pub async fn write_txn_markers(
     call: &Call,

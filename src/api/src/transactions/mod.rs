@@ -1,6 +1,6 @@
 //! Transactions (KIP-98, KIP-447, KIP-890): requests in Kafka's words to commands of the coordinators, and their replies back.
 //!
-//! [`strandline_services::coordinators::transactions`] has the coordinators at run time. `verification.rs` is the part of Produce.
+//! [`strandline_coordinator_runtime::transactions`] has the coordinators at run time. `verification.rs` is the part of Produce.
 
 mod end;
 mod init;
@@ -24,14 +24,14 @@ pub use producers::describe_producers;
 pub(super) use verification::{VerifiedTransactions, verify_transactions};
 
 use super::Call;
-use strandline_services::coordinators::transactions::home_here;
+use strandline_coordinator_runtime::transactions::local_coordinator_partition;
 
 /// The partition of the coordinator of a transactional id, which must be here.
 fn coordinator(call: &Call, id: &str) -> Result<i32, ErrorCode> {
     if id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
     }
-    home_here(&call.services.node, id)
+    local_coordinator_partition(&call.services.node, id)
 }
 
 fn failure(reply: Result<Reply, ErrorCode>) -> ErrorCode {

@@ -14,7 +14,7 @@ use strandline_wire::batch::BatchHeader;
 
 use crate::Call;
 use crate::groups::{home, optional, string};
-use strandline_services::coordinators::transactions::{VerificationRequest, ask};
+use strandline_coordinator_runtime::transactions::{VerificationRequest, verify_transaction};
 
 /// The version that adds the partition of the positions by itself (KIP-890).
 const ADDS: i16 = 5;
@@ -151,7 +151,7 @@ async fn verify(
             partitions: vec![TopicPartition::new(OFFSETS_TOPIC, partition)],
             adds,
         };
-        let codes = ask(&call.services.transactions, question).await?;
+        let codes = verify_transaction(&call.services.transactions, question).await?;
         let refused = codes.into_iter().find(|code| *code != ErrorCode::None);
         refused.map_or(Ok(()), Err)?;
     }

@@ -12,9 +12,9 @@ use strandline_wire::ErrorCode;
 
 use super::{coordinator, failure, fenced};
 use crate::Call;
+use strandline_coordinator_runtime::runtime::partition_for;
+use strandline_coordinator_runtime::transactions::{VerificationRequest, verify_locally};
 use strandline_replica::peer;
-use strandline_services::coordinators::partition_for;
-use strandline_services::coordinators::transactions::{VerificationRequest, answer};
 
 /// From this version on, brokers ask for their producers, with several transactions in a request.
 const OF_BROKERS: i16 = 4;
@@ -146,7 +146,7 @@ async fn for_brokers(
         };
         let count = question.partitions.len();
         let codes = match coordinator(call, &transaction.transactional_id) {
-            Ok(partition) => answer(&call.services.transactions, partition, question).await,
+            Ok(partition) => verify_locally(&call.services.transactions, partition, question).await,
             Err(code) => Err(code),
         };
         let mut codes = codes.unwrap_or_else(|code| vec![code; count]).into_iter();

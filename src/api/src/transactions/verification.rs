@@ -15,8 +15,8 @@ use strandline_wire::produce::{ProduceRequest, TopicKey};
 use crate::Call;
 use crate::internal_topics::{Act, refuse};
 use crate::look_up::find_led;
-use strandline_services::coordinators::transactions::{
-    VerificationRequest, ask, remote_end_offset,
+use strandline_coordinator_runtime::transactions::{
+    VerificationRequest, remote_end_offset, verify_transaction,
 };
 
 /// First version whose verification adds the partition.
@@ -138,7 +138,7 @@ pub(crate) async fn verify_transactions(
             partitions: partitions.collect(),
             adds,
         };
-        ask(&call.services.transactions, verification).await
+        verify_transaction(&call.services.transactions, verification).await
     } else {
         Ok(vec![ErrorCode::None; unverified.len()])
     };

@@ -6,7 +6,7 @@ use strandline_metadata::ClusterImage;
 use strandline_types::TopicPartition;
 
 use strandline_api::Services;
-use strandline_services::coordinators::{end_offsets, start_offsets};
+use strandline_coordinator_runtime::groups::{end_offsets, start_offsets};
 
 /// A group's progress in one partition.
 pub struct GroupLag {

@@ -2,9 +2,9 @@
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use strandline_cluster::balancing::{BalancePlan, Balancer};
 use strandline_metadata::controller::BalancingCommand;
 use strandline_security::authorizer::Resource;
-use strandline_services::balancing::{BalancePlan, Balancer};
 use strandline_types::BrokerId;
 use strandline_types::acl::AclOperation::{self, Alter, Describe};
 

@@ -3,8 +3,8 @@
 use strandline_wire::ErrorCode;
 use thiserror::Error;
 
+use strandline_cluster::balancing::BalancingError;
 use strandline_remote::RecoveryError;
-use strandline_services::balancing::BalancingError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ConsoleError {

@@ -22,8 +22,8 @@ use super::wiring::{Components, Foundation};
 use crate::admin::flush_audit;
 use crate::admin::http::Pages;
 use crate::network::endpoints::{Bound, advertised, secure_bound};
+use strandline_cluster::membership::Lifecycle;
 use strandline_remote::open_tier;
-use strandline_services::cluster::Lifecycle;
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -137,7 +137,7 @@ impl Broker {
         let components = &self.components;
         let services = components.handler.services();
         flush_audit(services).await;
-        let handing_over = self.lifecycle.say_goodbye();
+        let handing_over = self.lifecycle.controlled_shutdown();
         within(stop::HANDOVER, "handing over leaderships", handing_over).await;
         services.node.stopping.cancel();
         let connections = &components.socket_server.tracker;

@@ -18,7 +18,7 @@ use strandline_types::{BrokerId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS
 use tokio_util::sync::CancellationToken;
 
 use strandline_api::RequestHandler;
-use strandline_services::coordinators::GroupCluster;
+use strandline_coordinator_runtime::groups::GroupCluster;
 
 /// Between attempts to create a replica that found no space.
 const CREATION_RETRY: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use strandline_node::security::{
 };
 use strandline_node::tasks::TaskRunner;
 use strandline_quorum::Quorum;
-use strandline_replica::partition::{LogDirs, SetApart, UntouchedLogDirs};
+use strandline_replica::partition::{LogDirs, ReservedSpace, UntouchedLogDirs};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -239,7 +239,7 @@ impl Start<'_> {
 
 fn open_log_dirs(settings: &Settings, file: &BrokerConfig) -> Result<UntouchedLogDirs, StartError> {
     let journal_bytes = file.number_of(keys::STRANDLINE_LOG_DIR_JOURNAL_BYTES);
-    let set_apart = SetApart {
+    let reserved = ReservedSpace {
         reserved_bytes: reserve_bytes(file),
         journal_bytes: u64::try_from(journal_bytes).unwrap_or(0),
     };
@@ -247,7 +247,7 @@ fn open_log_dirs(settings: &Settings, file: &BrokerConfig) -> Result<UntouchedLo
         &settings.log_dirs,
         settings.node_id,
         settings.cluster_id.as_deref(),
-        set_apart,
+        reserved,
         metadata_parent(settings),
     )?))
 }

@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::network::BindError;
 use crate::server::founding::FoundingError;
+use strandline_cluster::membership::LifecycleError;
 use strandline_remote::OpenTierError;
-use strandline_services::cluster::LifecycleError;
 
 /// The reason why a broker did not start; each variant names the setting, file or address at fault.
 #[derive(Debug, Error)]

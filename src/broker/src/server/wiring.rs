@@ -38,6 +38,14 @@ use strandline_api::forwarding::Outbox;
 use strandline_api::telemetry::ClientTelemetry;
 use strandline_api::traffic::TrafficSampler;
 use strandline_api::{RequestHandler, Services};
+use strandline_cluster::balancing::{BalanceDriver, Balancer};
+use strandline_cluster::membership::cordon::CordonReport;
+use strandline_cluster::membership::{Lifecycle, TopicCreator};
+use strandline_coordinator_runtime::groups::{GroupMemoryWarning, Groups};
+use strandline_coordinator_runtime::share::{ShareService, ShareStateCleanup, ShareStates};
+use strandline_coordinator_runtime::transactions::{
+    HangingTransactions, Origin, TransactionService, send_markers,
+};
 use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::relay::Relay;
@@ -46,14 +54,6 @@ use strandline_remote::{
     RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, RestoreProgress,
     SegmentMerging, TailRestorer, Tier, UsageHistory, take_over_partitions,
 };
-use strandline_services::balancing::{BalanceDriver, Balancer};
-use strandline_services::cluster::cordon::CordonReport;
-use strandline_services::cluster::{Lifecycle, TopicCreator};
-use strandline_services::coordinators::share::{ShareService, ShareStateCleanup, ShareStates};
-use strandline_services::coordinators::transactions::{
-    HangingTransactions, Origin, TransactionService, send_markers,
-};
-use strandline_services::coordinators::{GroupMemoryWarning, Groups};
 
 /// The results of the steps of a start that may wait.
 pub(super) struct Foundation {

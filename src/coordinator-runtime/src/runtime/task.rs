@@ -145,7 +145,7 @@ fn log_of(partition: Arc<Partition>, epoch: LeaderEpoch) -> Append {
 mod tests {
     use strandline_metadata::config::BrokerConfig;
     use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
-    use strandline_replica::partition::{LogDirs, PartitionManager, SetApart};
+    use strandline_replica::partition::{LogDirs, PartitionManager, ReservedSpace};
     use strandline_types::{BrokerId, TopicId};
     use tokio::sync::mpsc;
     use tokio_util::sync::CancellationToken;
@@ -192,7 +192,7 @@ mod tests {
             &[path.join("log")],
             OWN.0,
             Some("c"),
-            SetApart::default(),
+            ReservedSpace::default(),
             path,
         );
         let partitions = Arc::new(

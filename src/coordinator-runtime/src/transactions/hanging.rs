@@ -27,7 +27,7 @@ use strandline_metadata::ClusterImage;
 use strandline_node::Node;
 use strandline_node::tasks::{Incomplete, Task};
 use strandline_replica::RemoteStateError;
-use strandline_replica::partition::{OpenTransaction, Partition, Trust};
+use strandline_replica::partition::{OpenTransaction, Partition, TransactionTrust};
 use strandline_types::{BrokerId, LeaderEpoch, TRANSACTIONS_TOPIC, TopicPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::TransactionResult;
@@ -65,7 +65,7 @@ struct Suspect {
 
 impl Suspect {
     /// Returns whether the transaction is still open.
-    fn set_trust(&mut self, trust: Trust) -> bool {
+    fn set_trust(&mut self, trust: TransactionTrust) -> bool {
         self.transaction.trust = trust;
         let open = &self.partition.transactions;
         open.set_trust(&self.transaction, trust)
@@ -121,7 +121,7 @@ impl Task for HangingTransactions {
             .collect();
         let mut suspects = Vec::new();
         for partition in &leaders {
-            let is_due = |t: &OpenTransaction| t.trust != Trust::Watched || round == 0;
+            let is_due = |t: &OpenTransaction| t.trust != TransactionTrust::Watched || round == 0;
             let untrusted = partition.transactions.untrusted().into_iter();
             let due = untrusted.filter(|t| has_moved || is_due(t));
             suspects.extend(due.map(|transaction| Suspect {
@@ -132,7 +132,7 @@ impl Task for HangingTransactions {
         check(service, suspects).await;
         let open = leaders.iter().filter(|p| is_checked(p));
         let open = open.flat_map(|p| p.transactions.untrusted());
-        let undecided = open.filter(|transaction| transaction.trust != Trust::Watched);
+        let undecided = open.filter(|transaction| transaction.trust != TransactionTrust::Watched);
         Incomplete::check(undecided.count(), "transaction(s) may still hang")
     }
 }
@@ -159,7 +159,8 @@ fn coordinator_epochs(image: &ClusterImage) -> Vec<i32> {
 async fn check(service: &TransactionService, suspects: Vec<Suspect>) {
     let (remote, local): (Vec<_>, Vec<_>) = suspects.into_iter().partition(|suspect| {
         let end_offset = remote_end_offset(&service.node, suspect.partition.id());
-        suspect.transaction.trust != Trust::Watched && suspect.transaction.begins_below(end_offset)
+        suspect.transaction.trust != TransactionTrust::Watched
+            && suspect.transaction.begins_below(end_offset)
     });
     let with_remote_log = async {
         let checks = stream::iter(remote).map(|suspect| check_with_remote_log(service, suspect));
@@ -192,7 +193,11 @@ async fn check_with_remote_log(
     };
     match found {
         Ok(Some(result)) => end(service, suspect, result, "its remote segments").await,
-        Ok(None) => return suspect.set_trust(Trust::Watched).then_some(suspect),
+        Ok(None) => {
+            return suspect
+                .set_trust(TransactionTrust::Watched)
+                .then_some(suspect);
+        }
         Err(error) => {
             let partition = &suspect.partition.topic_partition;
             tracing::warn!(%partition, producer_id = producer.id, %error, "a transaction hangs until its result can be read from the object store");
@@ -215,7 +220,7 @@ async fn check_with_coordinators(service: &TransactionService, mut suspects: Vec
             let (result, source) = match status {
                 None => continue,
                 Some(TransactionStatus::Active) => {
-                    suspect.set_trust(Trust::Watched);
+                    suspect.set_trust(TransactionTrust::Watched);
                     continue;
                 }
                 Some(TransactionStatus::Ended(Some(result))) => (result, "its coordinator"),
@@ -224,9 +229,9 @@ async fn check_with_coordinators(service: &TransactionService, mut suspects: Vec
                     "nowhere; the true result is unknown",
                 ),
             };
-            if suspect.transaction.trust == Trust::Hanging {
+            if suspect.transaction.trust == TransactionTrust::Hanging {
                 endings.push(end(service, suspect, result, source));
-            } else if suspect.set_trust(Trust::Hanging) {
+            } else if suspect.set_trust(TransactionTrust::Hanging) {
                 suspects.push(suspect);
             }
         }
@@ -251,7 +256,7 @@ async fn end(
     let Ok(Some(active)) = active.await else {
         return;
     };
-    if !suspect.set_trust(Trust::Hanging) {
+    if !suspect.set_trust(TransactionTrust::Hanging) {
         return;
     }
     let marker = ProducerMarker {

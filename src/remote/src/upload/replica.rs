@@ -6,7 +6,7 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::TopicConfig;
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
-use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager, Reach};
+use strandline_replica::partition::{CleaningScope, OwnedPartition, Partition, PartitionManager};
 use strandline_tiering::machine::{LocalReplica, LogChange, Observation, Role, Sealed};
 use strandline_tiering::planner::{CleaningProgress, LocalSegment, TierRules};
 use strandline_types::{BrokerId, LeaderEpoch, Mutant, TopicIdPartition, is_mutant};
@@ -83,7 +83,10 @@ fn cleaning_progress(partitions: &PartitionManager, partition: &Partition) -> Cl
     let directories = &partitions.log_dirs.dirs;
     let space = directories.get(partition.log_dir()).map(|dir| &dir.space);
     CleaningProgress {
-        cleaned_offset: partition.cleaned.get(Reach::BehindCopies).unwrap_or(0),
+        cleaned_offset: partition
+            .cleaned
+            .get(CleaningScope::BehindCopies)
+            .unwrap_or(0),
         disk_is_nearly_full: space.is_some_and(|space| {
             !space.has_room_again()
                 || space.available_bytes() < space.total_bytes() / NEARLY_FULL_SHARE

@@ -15,7 +15,7 @@ use strandline_types::BrokerId;
 
 use super::access::refused;
 use super::{Pages, broker_only, not_yet};
-use strandline_services::balancing::{Balancer, BalancingError, StopRule};
+use strandline_cluster::balancing::{Balancer, BalancingError, StopRule};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()

@@ -2,7 +2,7 @@
 
 use super::page::Page;
 use crate::admin::lag::{GroupLag, Lags};
-use strandline_services::coordinators::share::ShareService;
+use strandline_coordinator_runtime::share::ShareService;
 
 pub(super) fn render(page: &mut Page, lags: &Lags) {
     let offset: fn(&GroupLag) -> Option<i64> = |lag| lag.committed;

@@ -18,7 +18,7 @@ use super::error::{check, only};
 use super::page::{name_filter, page_of};
 use super::warnings::Warnings;
 use super::{ConsoleError, Reply, UserClient};
-use strandline_services::coordinators::partition_for;
+use strandline_coordinator_runtime::runtime::partition_for;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]

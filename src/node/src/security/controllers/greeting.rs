@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_quorum::{CurrentImage, LinkAccess, LinkPeer, PREFACE, SecuredLink};
+use strandline_quorum::{AuthenticatedPeer, CurrentImage, PREFACE, PeerAccess, SecuredConnection};
 use strandline_security::Stream;
 use strandline_security::sasl::{Exchange, Mechanism, Reply};
 use strandline_types::Piece;
@@ -46,7 +46,7 @@ pub(super) async fn accept(
     listener: &Arc<ListenerSecurity>,
     rules: &Arc<AccessRules>,
     image: &CurrentImage,
-) -> io::Result<SecuredLink> {
+) -> io::Result<SecuredConnection> {
     let host = stream.peer_addr()?.ip().to_canonical().to_string();
     let accepted = listener.accept(stream).await?;
     let principal = accepted.principal;
@@ -69,11 +69,11 @@ pub(super) async fn accept(
     };
     if let Err(error) = greeting.until_preface().await {
         return Err(match greeting.node.access(image) {
-            LinkAccess::Denied(reason) if greeting.is_authenticated() => refused(reason),
+            PeerAccess::Denied(reason) if greeting.is_authenticated() => refused(reason),
             _ => error,
         });
     }
-    Ok(SecuredLink {
+    Ok(SecuredConnection {
         stream: greeting.stream,
         peer: Arc::new(greeting.node),
         renew_at: None,

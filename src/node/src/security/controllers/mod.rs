@@ -18,7 +18,7 @@ use futures::future::join_all;
 use strandline_client::{ClientError, authenticate};
 use strandline_metadata::MetadataRecord;
 use strandline_metadata::config::BrokerConfig;
-use strandline_quorum::{CurrentImage, LinkGuard, Quorum, SecuredLink};
+use strandline_quorum::{ConnectionGuard, CurrentImage, Quorum, SecuredConnection};
 use strandline_security::{ClientSecurity, SecurityProtocol, Stream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -133,13 +133,13 @@ fn listener_config(
 }
 
 #[async_trait]
-impl LinkGuard for ControllerGuard {
+impl ConnectionGuard for ControllerGuard {
     async fn accept(
         &self,
         stream: TcpStream,
         listener: usize,
         image: CurrentImage,
-    ) -> io::Result<SecuredLink> {
+    ) -> io::Result<SecuredConnection> {
         let listener = self
             .listeners
             .get(listener)
@@ -147,7 +147,7 @@ impl LinkGuard for ControllerGuard {
         greeting::accept(stream, listener, &self.rules, &image).await
     }
 
-    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredLink> {
+    async fn connect(&self, stream: TcpStream, host: &str) -> io::Result<SecuredConnection> {
         let client = self.client.load_full();
         // Fetches a token, which may take longer than the handshakes.
         client
@@ -168,7 +168,7 @@ impl LinkGuard for ControllerGuard {
             error => refused(error),
         })?;
         let client = self.client.clone();
-        Ok(SecuredLink {
+        Ok(SecuredConnection {
             stream,
             peer: Arc::new(DialledController {
                 client,

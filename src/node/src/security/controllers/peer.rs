@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use strandline_metadata::config::BrokerConfig;
-use strandline_quorum::{CurrentImage, LinkAccess, LinkPeer};
+use strandline_quorum::{AuthenticatedPeer, CurrentImage, PeerAccess};
 use strandline_security::authorizer::{Requester, Resource};
 use strandline_security::sasl::Mechanism;
 use strandline_security::tls::ClientCertificate;
@@ -97,28 +97,28 @@ impl AcceptedNode {
     }
 }
 
-impl LinkPeer for AcceptedNode {
-    fn access(&self, image: &CurrentImage) -> LinkAccess {
+impl AuthenticatedPeer for AcceptedNode {
+    fn access(&self, image: &CurrentImage) -> PeerAccess {
         if self.expires_at.is_some_and(|at| at <= Instant::now()) {
-            return LinkAccess::Expired;
+            return PeerAccess::Expired;
         }
         if let Err(error) = self.check_credential(image) {
-            return LinkAccess::Denied(error.to_string());
+            return PeerAccess::Denied(error.to_string());
         }
         let (principal, host) = (&self.principal, self.host.as_str());
         if self.rules.allows(Requester { principal, host }, image) {
-            return LinkAccess::AnyNode;
+            return PeerAccess::AnyNode;
         }
         let reason = format!(
             "{principal} is no member of this cluster: it needs ClusterAction on the cluster, or to be one of super.users"
         );
         let protocol = self.listener.protocol;
         if !protocol.has_tls() && !protocol.has_sasl() {
-            LinkAccess::KnownNode(reason)
+            PeerAccess::KnownNode(reason)
         } else if image.is_none() {
-            LinkAccess::Voter(reason)
+            PeerAccess::Voter(reason)
         } else {
-            LinkAccess::Denied(reason)
+            PeerAccess::Denied(reason)
         }
     }
 }
@@ -129,16 +129,16 @@ pub(super) struct DialledController {
     pub certificate: Option<ServerCertificate>,
 }
 
-impl LinkPeer for DialledController {
-    fn access(&self, _: &CurrentImage) -> LinkAccess {
+impl AuthenticatedPeer for DialledController {
+    fn access(&self, _: &CurrentImage) -> PeerAccess {
         let client = self.client.load();
         match client
             .tls()
             .zip(self.certificate.as_ref())
             .map(|(tls, known)| tls.check(known))
         {
-            Some(Err(reason)) => LinkAccess::Denied(reason.into()),
-            _ => LinkAccess::AnyNode,
+            Some(Err(reason)) => PeerAccess::Denied(reason.into()),
+            _ => PeerAccess::AnyNode,
         }
     }
 }
