@@ -15,7 +15,7 @@ use super::moved_modules::{present_places, renamed_to};
 pub const ROOT: &str = "root";
 const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF"];
 /// Modules that always have a line in a description.
-const KNOWN: [&str; 17] = [
+const KNOWN: [&str; 19] = [
     "strandline_api",
     "strandline_broker",
     "strandline_broker::api",
@@ -24,6 +24,8 @@ const KNOWN: [&str; 17] = [
     "strandline_broker::partition",
     "strandline_broker::remote",
     "strandline_broker::tier",
+    "strandline_cluster",
+    "strandline_coordinator_runtime",
     "strandline_log",
     "strandline_node",
     "strandline_quorum",

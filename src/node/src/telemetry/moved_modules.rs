@@ -1,5 +1,7 @@
-//! Logger names of releases 6b1f8dc and 613228de, in which all of the server was the crate `strandline_broker`.
-//! A former name still sets the level of the code that it covered.
+//! The logger names of earlier releases. A former name still sets the level of the code that it covered.
+//!
+//! In releases 0.1.1 and 0.1.2, all of the server was the crate `strandline_broker`. [`RENAMED`] and
+//! [`SPLIT`] lead from those names to the modules of 0.1.3, and [`MOVED`] to the present ones.
 
 const BROKER: &str = "strandline_broker";
 
@@ -65,13 +67,69 @@ const SPLIT: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The successors of a module that exists no more, or of one inside it.
+/// Modules of release 0.1.3 that log, and their present places, without `strandline_`.
+#[rustfmt::skip]
+const MOVED: &[(&str, &str)] = &[
+    ("api::fetch::cold", "api::fetch::remote"),
+    ("quorum::forming", "quorum::initialization"),
+    ("quorum::link", "quorum::connection"),
+    ("remote::clone", "remote::backup::clone"),
+    ("remote::garbage::collecting", "remote::garbage_collection"),
+    ("remote::garbage::orphans", "remote::orphans"),
+    ("remote::garbage::restore_points", "remote::backup::restore_point::expiry"),
+    ("remote::restore", "remote::backup::restore"),
+    ("remote::restore_point", "remote::backup::restore_point"),
+    ("remote::scrub", "remote::backup::scrub"),
+    ("replica::fetcher::answer", "replica::fetcher::response"),
+    ("services::balancing", "cluster::balancing"),
+    ("services::cluster", "cluster::membership"),
+    ("services::coordinators", "coordinator_runtime"),
+    ("services::coordinators::end_offsets", "coordinator_runtime::groups::end_offsets"),
+    ("services::coordinators::full", "coordinator_runtime::groups::memory_warning"),
+    ("services::coordinators::replay", "coordinator_runtime::runtime::replay"),
+    ("services::coordinators::task", "coordinator_runtime::runtime::task"),
+    ("tiering::cache", "tiering::read::cache"),
+];
+
+/// The rest of `name`, if it is `module` or lies inside it.
+fn rest_inside<'n>(name: &'n str, module: &str) -> Option<&'n str> {
+    name.strip_prefix(module)
+        .filter(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+/// The present place of a module of 0.1.3, if it has moved.
+fn moved_to(name: &str) -> Option<String> {
+    let name = name.strip_prefix("strandline_")?;
+    let matches = MOVED
+        .iter()
+        .filter_map(|(former, place)| Some((rest_inside(name, former)?, place)));
+    let (rest, place) = matches.min_by_key(|(rest, _)| rest.len())?;
+    Some(format!("strandline_{place}{rest}"))
+}
+
+/// The present places of a module of 0.1.3 and of its parts. None of them lies inside another.
+fn places_of(name: &str) -> Vec<String> {
+    let mut places = vec![moved_to(name).unwrap_or_else(|| name.to_owned())];
+    for (former, place) in MOVED {
+        let place = format!("strandline_{place}");
+        if rest_inside(&format!("strandline_{former}"), name).is_some()
+            && places
+                .iter()
+                .all(|known| rest_inside(&place, known).is_none())
+        {
+            places.push(place);
+        }
+    }
+    places
+}
+
+/// The successors in 0.1.3 of a module that exists no more, or of one inside it.
 fn successors(name: &str) -> impl Iterator<Item = String> {
     // The module `tier` was renamed twice.
     let name = name.replace("_broker::tier", "_broker::remote");
     let inside = |(former, places): &'static (&str, &[&str])| {
-        let rest = name.strip_prefix(BROKER)?.strip_prefix(former)?;
-        (rest.is_empty() || rest.starts_with("::")).then(|| (rest.to_owned(), *places))
+        let rest = rest_inside(name.strip_prefix(BROKER)?, former)?;
+        Some((rest.to_owned(), *places))
     };
     let closest = RENAMED
         .iter()
@@ -86,7 +144,8 @@ fn successors(name: &str) -> impl Iterator<Item = String> {
 
 /// The present name of a logger whose module exists no more.
 pub(super) fn renamed_to(name: &str) -> Option<String> {
-    successors(name).next()
+    let successor = successors(name).next();
+    moved_to(successor.as_deref().unwrap_or(name)).or(successor)
 }
 
 /// The other modules to which the level of the logger `name` applies.
@@ -95,7 +154,12 @@ pub(super) fn present_places(name: &str) -> impl Iterator<Item = String> {
         .iter()
         .filter(move |(module, _)| name.strip_prefix(BROKER) == Some(module));
     let parts = split.flat_map(|(_, parts)| *parts);
-    successors(name).chain(parts.map(|part| format!("strandline_{part}")))
+    let released = std::iter::once(name.to_owned())
+        .chain(successors(name))
+        .chain(parts.map(|part| format!("strandline_{part}")));
+    released
+        .flat_map(|module| places_of(&module))
+        .filter(move |place| place != name)
 }
 
 /// A filter in which the former name of a module also applies to its present place.
@@ -136,7 +200,22 @@ mod tests {
             (
                 "strandline_broker=debug",
                 "strandline_api=debug,strandline_node=debug,strandline_remote=debug,\
-                 strandline_replica=debug,strandline_services=debug,",
+                 strandline_replica=debug,strandline_services=debug,\
+                 strandline_cluster::balancing=debug,strandline_cluster::membership=debug,\
+                 strandline_coordinator_runtime=debug,",
+            ),
+            (
+                "strandline_services::coordinators::task=off",
+                "strandline_coordinator_runtime::runtime::task=off,",
+            ),
+            (
+                "strandline_broker::recovery::scrub=off",
+                "strandline_remote::backup::scrub=off,",
+            ),
+            (
+                "strandline_remote::garbage=off",
+                "strandline_remote::garbage_collection=off,strandline_remote::orphans=off,\
+                 strandline_remote::backup::restore_point::expiry=off,",
             ),
             (
                 "info,strandline_broker::tier=debug",
@@ -161,13 +240,19 @@ mod tests {
 
     #[test]
     fn every_present_place_is_a_module() {
-        let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        for place in RENAMED.iter().chain(SPLIT).flat_map(|(_, places)| *places) {
-            let (package, module) = place.split_once("::").unwrap_or((place, ""));
-            let path = crates
-                .join(package)
-                .join("src")
-                .join(module.replace("::", "/"));
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let released = RENAMED.iter().chain(SPLIT).flat_map(|(_, places)| *places);
+        for module in released.chain(MOVED.iter().map(|(former, _)| former)) {
+            let name = format!("strandline_{module}");
+            let place = moved_to(&name)
+                .unwrap_or(name)
+                .replacen("strandline_", "", 1);
+            let (package, module) = place.split_once("::").unwrap_or((&place, ""));
+            let folder = match package {
+                "tiering" => root.join(package),
+                _ => root.join("src").join(package.replace('_', "-")),
+            };
+            let path = folder.join("src").join(module.replace("::", "/"));
             assert!(
                 path.is_dir() || path.with_extension("rs").is_file(),
                 "{place}"
