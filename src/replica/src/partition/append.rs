@@ -24,14 +24,16 @@ fn required(acks: Acks) -> RequiredAcks {
 
 impl OwnedPartition {
     pub(super) fn append(&mut self, mut appends: AppendGroup) {
-        self.write_due_checkpoint();
         let log = self.log_state();
         if let Err(rejection) = self.machine.admit(RequiredAcks::Leader, &log) {
-            return self.reject(appends, rejection);
+            return self.reject(appends, &error_of(rejection));
+        }
+        if let Err(error) = self.write_due_checkpoint() {
+            return self.reject(appends, &error);
         }
         if let Err(rejection) = self.machine.admit(RequiredAcks::All, &log) {
             let (with_acks_all, others) = appends.split_by_acks();
-            self.reject(with_acks_all, rejection);
+            self.reject(with_acks_all, &error_of(rejection));
             appends = others;
         }
         let rejected = self.admit_producers(&mut appends);
@@ -129,14 +131,13 @@ impl OwnedPartition {
         Err(error)
     }
 
-    fn reject(&self, appends: AppendGroup, rejection: Rejection) {
-        let error = error_of(rejection);
+    fn reject(&self, appends: AppendGroup, error: &PartitionError) {
         for batch in &appends.batches {
             self.handle
                 .rejected_batches()
                 .note(&batch.header, error.code());
         }
-        appends.fail(&error);
+        appends.fail(error);
     }
 
     pub(super) fn append_fetched(
@@ -144,7 +145,6 @@ impl OwnedPartition {
         fetched: &FetchedRecords,
         reply: oneshot::Sender<Result<(), PartitionError>>,
     ) {
-        self.write_due_checkpoint();
         match self.try_append_fetched(fetched) {
             Ok(()) => self.step(Event::Replicated(Waiter::Fetcher(reply))),
             Err(error) => drop(reply.send(Err(error))),
@@ -155,6 +155,7 @@ impl OwnedPartition {
         self.machine
             .admit_fetched(fetched.leader_epoch, &self.log_state())
             .map_err(error_of)?;
+        self.write_due_checkpoint()?;
         self.step(Event::LeaderResponded(LeaderOffsets {
             high_watermark: fetched.high_watermark,
             log_start_offset: fetched.log_start_offset,

@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions};
 use strandline_types::{Offset, TopicPartition};
 
-use super::handle::{Partition, PartitionError};
-use super::owned::OwnedPartition;
+use super::handle::Partition;
 use super::table::PartitionManager;
 
 /// The checkpoints of one directory.
@@ -158,6 +157,16 @@ struct Contents {
     written: Arc<DirectoryCheckpoints>,
     /// The replicas of the write in flight.
     writing: Arc<Vec<Arc<Partition>>>,
+    /// The last write has failed, so each file has either its contents or those of `written`.
+    is_uncertain: bool,
+}
+
+/// The parts of a write of one directory's checkpoints that have failed.
+#[derive(Default)]
+struct WriteFailures {
+    /// The replicas that keep their old entries, by [`Partition::key`].
+    replicas: Vec<u64>,
+    has_failed_file: bool,
 }
 
 impl CheckpointWriter {
@@ -182,9 +191,13 @@ impl CheckpointWriter {
 
     /// The caller has the turn.
     fn replace(&self, dir: &LogDir, checkpoints: DirectoryCheckpoints) -> io::Result<()> {
-        if *self.written() != checkpoints {
+        let is_uncertain = self.contents.lock().is_uncertain;
+        if is_uncertain || *self.written() != checkpoints {
+            self.contents.lock().is_uncertain = true;
             checkpoints.write(dir)?;
-            self.contents.lock().written = Arc::new(checkpoints);
+            let mut contents = self.contents.lock();
+            contents.written = Arc::new(checkpoints);
+            contents.is_uncertain = false;
         }
         Ok(())
     }
@@ -212,30 +225,6 @@ impl PartitionManager {
         write.await.unwrap_or(1)
     }
 
-    /// Runs a change, such as a truncation, that the checkpoints must show before the next append.
-    /// If the call is cancelled, that append writes them.
-    pub(crate) async fn run_and_checkpoint<T: Send + 'static>(
-        self: &Arc<Self>,
-        partition: &Partition,
-        change: impl FnOnce(&mut OwnedPartition) -> T + Send + 'static,
-    ) -> Result<T, PartitionError> {
-        let manager = Arc::downgrade(self);
-        let changed = partition.run(move |owned| {
-            owned.due_checkpoint = Some(manager);
-            (change(owned), owned.log.cuts())
-        });
-        let (result, truncations) = changed.await?;
-        if self.checkpoint(partition.log_dir()).await == 0 {
-            let written = partition.run_in_memory(move |owned| {
-                owned
-                    .due_checkpoint
-                    .take_if(|_| owned.log.cuts() == truncations);
-            });
-            written.await?;
-        }
-        Ok(result)
-    }
-
     /// Writes the checkpoints of every directory in which they have changed. Blocks.
     pub fn write_checkpoints(&self) {
         for log_dir in 0..self.log_dirs.dirs.len() {
@@ -254,9 +243,23 @@ impl PartitionManager {
 
     /// Returns the number of failures, each of which is logged.
     pub(super) fn write_checkpoints_of(&self, log_dir: usize) -> usize {
-        let Some((dir, writer)) = self.usable_writer(log_dir) else {
-            return 0;
-        };
+        self.try_write_checkpoints(log_dir).map_or(0, |failures| {
+            failures.replicas.len() + usize::from(failures.has_failed_file)
+        })
+    }
+
+    /// Writes the checkpoints of a replica's directory. Returns whether they show that replica's
+    /// published view, whatever has happened to the entries of other replicas. Blocks.
+    pub(super) fn write_checkpoints_for(&self, partition: &Partition) -> bool {
+        self.try_write_checkpoints(partition.log_dir())
+            .is_some_and(|failures| {
+                !failures.has_failed_file && !failures.replicas.contains(&partition.key())
+            })
+    }
+
+    /// `None` if the directory has failed.
+    fn try_write_checkpoints(&self, log_dir: usize) -> Option<WriteFailures> {
+        let (dir, writer) = self.usable_writer(log_dir)?;
         let _turn = writer.turn.lock();
         let replicas = {
             let mut contents = writer.contents.lock();
@@ -267,7 +270,7 @@ impl PartitionManager {
         };
         let before = writer.written();
         let mut now = DirectoryCheckpoints::default();
-        let mut failures = 0;
+        let mut failures = WriteFailures::default();
         for partition in replicas.iter() {
             let tp = &partition.topic_partition;
             // Recovery does not read batches below a recovery point again, so their epochs must be
@@ -278,7 +281,7 @@ impl PartitionManager {
                     partition.report(&error);
                     tracing::error!(partition = %tp, %error, "the leader epochs were not written");
                     now.keep(tp, &before);
-                    failures += 1;
+                    failures.replicas.push(partition.key());
                 }
             }
         }
@@ -293,10 +296,10 @@ impl PartitionManager {
         if let Err(error) = writer.replace(dir, now) {
             self.log_dirs.health.report_io(&dir.path, &error);
             tracing::error!(directory = %dir.path.display(), %error, "checkpoints were not written");
-            failures += 1;
+            failures.has_failed_file = true;
         }
         writer.contents.lock().writing = Arc::default();
-        failures
+        Some(failures)
     }
 
     /// Writes the checkpoints at once if recovery has left a log shorter than they say. Otherwise,
@@ -360,19 +363,6 @@ impl PartitionManager {
                 .is_some_and(|(_, writer)| writer.names_any(names))
         };
         (0..self.log_dirs.dirs.len()).filter(names_any).collect()
-    }
-}
-
-impl OwnedPartition {
-    /// Precedes each append. Blocks if a checkpoint is due.
-    pub(super) fn write_due_checkpoint(&mut self) {
-        if let Some(manager) = self
-            .due_checkpoint
-            .take()
-            .and_then(|manager| manager.upgrade())
-        {
-            manager.write_checkpoints_of(self.handle.log_dir());
-        }
     }
 }
 

@@ -17,7 +17,7 @@ use super::table_tests::{Node, create};
 use super::updates::Update;
 use super::{Acks, Partition, PeriodicCheck, ReplicaFetch};
 
-fn batch() -> Vec<ValidatedBatch> {
+pub(super) fn batch() -> Vec<ValidatedBatch> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&RecordToWrite::default());
     let bytes = builder.build();

@@ -14,6 +14,7 @@ mod deadlines;
 mod directories;
 mod directory_jobs;
 mod disk_states;
+mod due_checkpoint;
 mod effects;
 mod failed;
 mod flusher;
@@ -53,6 +54,8 @@ mod unsaved;
 mod updates;
 mod watch;
 
+#[cfg(test)]
+mod checkpoint_tests;
 #[cfg(test)]
 mod creation_tests;
 #[cfg(test)]

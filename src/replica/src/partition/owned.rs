@@ -1,7 +1,7 @@
 //! A replica's log and state machine. One thread at a time has them (`mailbox.rs`).
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Instant;
 
 use strandline_log::{LogDir, LogError, PartitionLog, Relocation, SequenceError};
@@ -12,6 +12,7 @@ use strandline_types::{BrokerId, Offset, is_internal_topic};
 use strandline_wire::batch::BatchHeader;
 use tokio::sync::mpsc;
 
+use super::due_checkpoint::DueCheckpoint;
 use super::effects::Waiter;
 use super::flusher::FlushQueue;
 use super::handle::Partition;
@@ -19,7 +20,6 @@ use super::leadership::IsrRequest;
 use super::probation::Probation;
 use super::producer_pool::ProducerAccount;
 use super::shard::Shard;
-use super::table::PartitionManager;
 
 /// The part of a replica that is not shared.
 pub struct OwnedPartition {
@@ -44,7 +44,7 @@ pub struct OwnedPartition {
     pub(super) flusher: FlushQueue,
     pub(super) shard: Arc<Shard>,
     /// Set while the checkpoints may not show a change that the next append relies on.
-    pub(super) due_checkpoint: Option<Weak<PartitionManager>>,
+    pub(super) due_checkpoint: Option<DueCheckpoint>,
     /// The log cleaner waits until the records below this offset are flushed.
     pub flush_until: Offset,
     /// Has no parent, because a replica may work on the thread of any connection. Has the highest

@@ -24,7 +24,7 @@ impl OwnedPartition {
             return Ok(());
         };
         let records = records.split_off(at);
-        self.write_due_checkpoint();
+        self.write_due_checkpoint()?;
         self.take_space(records.len())?;
         self.log
             .append_fetched(&records, now_ms())
@@ -38,6 +38,7 @@ impl OwnedPartition {
         mut epochs: Vec<EpochStart>,
         leader_epoch: LeaderEpoch,
     ) -> Result<Offset, PartitionError> {
+        self.write_due_checkpoint()?;
         // A longer log has the markers of an earlier attempt, and their epoch.
         if self.log.log_end_offset() <= pending.end_offset {
             epochs.retain(|epoch| epoch.start_offset < pending.end_offset);
