@@ -88,7 +88,7 @@ impl OwnedPartition {
             .admit(RequiredAcks::All, &self.log_state())
             .map_err(error_of)?;
         self.take_space(records.len())?;
-        self.write_due_checkpoint();
+        self.write_due_checkpoint()?;
         let appended = self.log.append_fetched(records, now_ms());
         for (_, header) in split_batches(records).flatten() {
             if header.end_offset() <= self.log.log_end_offset() {
