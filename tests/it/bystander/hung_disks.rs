@@ -4,16 +4,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
+use strandline_client::Connection;
 use strandline_tests::flush_shim::HungFlushes;
 use strandline_tests::numbered::{expected, read, send};
-use strandline_tests::{Bystander, PATIENCE, TestCluster, eventually, produce_of, with_flush_shim};
+use strandline_tests::{
+    Bystander, PATIENCE, TestBroker, TestCluster, eventually, produce_of, with_flush_shim,
+};
 use strandline_wire::special_timestamp::EARLIEST;
-use strandline_wire::{ApiKey, ErrorCode};
+use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::timeout;
 
 use crate::cluster::three_brokers::set_configs;
+use crate::replica::compaction::{EAGER, OFTEN, read_keys, write};
+use crate::replica::compaction_settings::set;
 use crate::replica::replica_life_cycle::lead_with;
-use crate::{TIERED, delete_topic};
+use crate::{TIERED, delete_topic, produce, read_all};
 
 /// Only the hang's deadline can remove a replica from an ISR.
 const PROPERTIES: [(&str, &str); 4] = [
@@ -291,6 +299,130 @@ async fn records_stay_readable_while_all_metadata_logs_hang_too() {
         );
         assert_eq!(read(&cluster, "t").await, expected(0..20));
         cluster.stop_all().await;
+    }))
+    .await;
+}
+
+/// A broker with three log directories, of which the first has the metadata log. Each topic gets
+/// the directory at its index.
+async fn broker_with_three_disks(
+    parent: &Path,
+    topics: [&str; 3],
+    configs: &[(&str, &str)],
+) -> (TestBroker, [PathBuf; 3]) {
+    let dirs = ["a", "b", "c"].map(|name| parent.join(name));
+    let list = dirs.each_ref().map(|dir| dir.to_str().unwrap()).join(",");
+    let properties = [
+        ("log.dirs", &*list),
+        ("log.cleaner.threads", "0"),
+        PROPERTIES[0],
+        OFTEN,
+    ];
+    let broker = TestBroker::start(&properties).await;
+    let mut client = broker.client().await;
+    for (topic, dir) in topics.into_iter().zip(&dirs) {
+        client.create_topic(topic, 1, configs).await.unwrap();
+        assert!(dir.join(format!("{topic}-0")).exists());
+    }
+    (broker, dirs)
+}
+
+async fn wait_until_hung(broker: &TestBroker) {
+    eventually("the directory counts as hung", || async {
+        (super::metric(broker, "strandline_log_dir_hung").await > 0.0).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_cleaner_thread_leaves_a_hung_disk_and_compacts_the_others() {
+    with_flush_shim(Box::pin(async {
+        let parent = tempfile::tempdir().unwrap();
+        let topics = ["unused", "healthy", "hung"];
+        let (mut broker, [_, _, hung]) =
+            broker_with_three_disks(parent.path(), topics, &EAGER).await;
+        let mut client = broker.client().await;
+        let values = write(&mut client, "hung", 300).await;
+        let written = read_keys(&mut client, "hung").await.1;
+        let expect_compaction = async |topic| {
+            eventually("the log is compacted", || async {
+                let (found, count) = read_keys(&mut broker.client().await, topic).await;
+                (count < written / 2).then(|| assert_eq!(found, values))
+            })
+            .await;
+        };
+
+        let hang = HungFlushes::in_this_process(&[hung]);
+        set(&broker, 4, "1", &[("log.cleaner.threads", "1")]).await;
+        wait_until_hung(&broker).await;
+        write(&mut client, "healthy", 300).await;
+        expect_compaction("healthy").await;
+
+        drop(hang);
+        expect_compaction("hung").await;
+        broker.stop().await;
+    }))
+    .await;
+}
+
+async fn begin_move(broker: &TestBroker, topic: &str, to: &Path) {
+    let topic = AlterReplicaLogDirTopic::default()
+        .with_name(m::TopicName(text(topic)))
+        .with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default()
+        .with_path(text(to.to_str().unwrap()))
+        .with_topics(vec![topic]);
+    let request = m::AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    let response: m::AlterReplicaLogDirsResponse = connection
+        .call(ApiKey::AlterReplicaLogDirs, 2, &request)
+        .await
+        .unwrap();
+    assert_eq!(response.results[0].partitions[0].error_code, 0);
+}
+
+/// The last step of a move removes the files from the source.
+async fn expect_move(topic: &str, from: &Path, to: &Path) {
+    let name = format!("{topic}-0");
+    eventually("the replica has moved", || async {
+        let mut names = std::fs::read_dir(from)
+            .unwrap()
+            .flatten()
+            .map(|entry| entry.file_name());
+        let is_gone = !names.any(|other| other.to_string_lossy().starts_with(&name));
+        (is_gone && to.join(&name).exists()).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_to_a_hung_disk_delays_no_move_between_healthy_ones() {
+    with_flush_shim(Box::pin(async {
+        let parent = tempfile::tempdir().unwrap();
+        let topics = ["stuck", "moved", "busy"];
+        let (mut broker, [first, second, hung]) =
+            broker_with_three_disks(parent.path(), topics, &[]).await;
+        let mut client = broker.client().await;
+        let mut records = Vec::new();
+        for topic in topics {
+            records.push(produce(&mut client, topic, 100, 200).await);
+        }
+
+        let hang = HungFlushes::in_this_process(std::slice::from_ref(&hung));
+        begin_move(&broker, "stuck", &hung).await;
+        begin_move(&broker, "moved", &first).await;
+        expect_move("moved", &second, &first).await;
+        assert!(first.join("stuck-0").exists());
+
+        drop(hang);
+        expect_move("stuck", &first, &hung).await;
+        broker.stop().await;
+        broker.resume().await;
+        let mut client = broker.client().await;
+        for (topic, records) in topics.into_iter().zip(records) {
+            assert_eq!(read_all(&mut client, topic, 0).await, records, "{topic}");
+        }
+        broker.stop().await;
     }))
     .await;
 }

@@ -5,13 +5,14 @@
 //! comes first. A log that cannot be cleaned is skipped for a while, and the error is logged.
 //! Uploaded segments follow the remote ones (`uploaded.rs`). Read next: `replicated.rs` (when a
 //! tombstone may go), `gaps.rs` (replicas that were down), `expired.rs` (tombstones of an idle
-//! log).
+//! log), `hung_disks.rs`.
 //!
 //! A round removes records, so it relies only on settings and replicas that the controller has
 //! confirmed after the round was planned.
 
 mod expired;
 mod gaps;
+mod hung_disks;
 mod replicated;
 mod round;
 mod uploaded;
@@ -23,6 +24,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use strandline_log::{
     Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning, plan_cleaning_below,
@@ -38,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 use super::partition::PartitionManager;
 use super::{BrokerConnections, wait_until_current};
 use crate::last_copied_offset;
-use crate::partition::{CleaningScope, Partition};
+use crate::partition::{CleaningScope, LateJobs, Partition};
 pub use expired::CleaningRequest;
 use expired::{find_horizons, requested_offset};
 use gaps::{GapQueue, close_gaps};
@@ -74,6 +76,8 @@ pub struct LogCleaner {
     claimed: Mutex<HashSet<u64>>,
     /// Replicas that get in sync when their logs are clean.
     waiting: GapQueue,
+    /// By the index of the log directory.
+    late_jobs: LateJobs<usize>,
     pub throttle: Throttle,
     pub read_and_written: AtomicU64,
     pub rounds: AtomicU64,
@@ -108,6 +112,7 @@ impl LogCleaner {
             failed: Mutex::default(),
             claimed: Mutex::default(),
             waiting: GapQueue::default(),
+            late_jobs: LateJobs::default(),
             throttle: Throttle::default(),
             read_and_written: AtomicU64::default(),
             rounds: AtomicU64::default(),
@@ -192,28 +197,12 @@ pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
                 waiting.or_else(|| due.next())
             };
             let rounds = futures::stream::iter(std::iter::from_fn(next)).map(|work| {
-                let (cleaning, stop) = (cleaning.clone(), stop.clone());
-                async move {
-                    match work {
-                        Work::CloseGaps(partition) => {
-                            close_gaps(&cleaning, partition, memory, stop).await;
-                            false
-                        }
-                        Work::FindHorizons(partition) => {
-                            find_horizons(&cleaning, partition, stop).await;
-                            false
-                        }
-                        Work::Clean(due) => {
-                            let cleaner = Cleaner::new(memory);
-                            let round = clean(&cleaning, due, cleaner, stop);
-                            round.await == Outcome::Full
-                        }
-                    }
-                }
+                let log_dir = work.partition().log_dir();
+                cleaning.unless_hung(log_dir, work.run(cleaning.clone(), memory, stop.clone()))
             });
             let mut rounds = std::pin::pin!(rounds.buffer_unordered(threads));
-            while let Some(full) = rounds.next().await {
-                has_more |= full;
+            while let Some(is_full) = rounds.next().await {
+                has_more |= is_full == Some(true);
             }
         } else {
             while let Some(partition) = cleaning.waiting.next() {
@@ -227,17 +216,47 @@ pub async fn clean_logs(cleaning: Arc<LogCleaner>, stop: CancellationToken) {
         }
         let pause = planned_at.map_or(Duration::ZERO, |at| backoff.saturating_sub(at.elapsed()));
         tokio::select! {
-            () = stop.cancelled() => return,
+            () = stop.cancelled() => break,
             () = tokio::time::sleep(pause.min(SETTINGS_INTERVAL)) => {}
             () = cleaning.waiting.added.notified() => {}
         }
     }
+    cleaning.late_jobs.join().await;
 }
 
 enum Work {
     CloseGaps(Arc<Partition>),
     Clean(DueRound),
     FindHorizons(Arc<Partition>),
+}
+
+impl Work {
+    fn partition(&self) -> &Partition {
+        match self {
+            Self::CloseGaps(partition) | Self::FindHorizons(partition) => partition,
+            Self::Clean(due) => &due.partition,
+        }
+    }
+
+    /// Returns whether the keys did not fit into the memory, so that another round is due at once.
+    async fn run(
+        self,
+        cleaning: Arc<LogCleaner>,
+        memory_bytes: usize,
+        stop: CancellationToken,
+    ) -> bool {
+        match self {
+            Self::CloseGaps(partition) => {
+                close_gaps(&cleaning, partition, memory_bytes, stop).await;
+            }
+            Self::FindHorizons(partition) => find_horizons(&cleaning, partition, stop).await,
+            Self::Clean(due) => {
+                let cleaner = Cleaner::new(memory_bytes);
+                return clean(&cleaning, due, cleaner, stop).await == Outcome::Full;
+            }
+        }
+        false
+    }
 }
 
 /// A round that is due.
@@ -251,9 +270,9 @@ struct DueRound {
     expired_offset: Option<Offset>,
 }
 
-/// The work that is due, the dirtiest log first.
-async fn due(cleaning: &LogCleaner) -> Vec<Work> {
-    let partitions = cleaning.partitions.all().into_iter();
+/// The work that is due in one log directory.
+async fn plan_log_dir(cleaning: Arc<LogCleaner>, log_dir: usize) -> Vec<Work> {
+    let partitions = cleaning.partitions.in_log_dir(log_dir).into_iter();
     let partitions = partitions
         .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
         // Until the local and the remote log are reconciled, it is unknown which segments are
@@ -282,8 +301,16 @@ async fn due(cleaning: &LogCleaner) -> Vec<Work> {
         let plan = |(partition, requested)| plan_work(&image, partition, requested, now);
         compacted.into_iter().filter_map(plan).collect::<Vec<_>>()
     });
-    let (mut due, mut scans) = (Vec::new(), Vec::new());
-    for work in planning.await.unwrap_or_default() {
+    planning.await.unwrap_or_default()
+}
+
+/// The work that is due, the dirtiest log first.
+async fn due(cleaning: &Arc<LogCleaner>) -> Vec<Work> {
+    let plans = (0..cleaning.partitions.log_dirs.dirs.len())
+        .map(|log_dir| cleaning.unless_hung(log_dir, plan_log_dir(cleaning.clone(), log_dir)));
+    let mut due = Vec::new();
+    let mut scans = Vec::new();
+    for work in join_all(plans).await.into_iter().flatten().flatten() {
         match work {
             Work::Clean(round) => due.push(round),
             scan => scans.push(scan),

@@ -146,7 +146,9 @@ impl PartitionManager {
             let (path, log_dir) = (&found.directory.path, found.log_dir);
             let renamed = match action {
                 Action::SetAside => set_aside(found),
-                Action::Remove => LogDir::retire(path).map(|retired| self.removals.push(retired)),
+                Action::Remove => {
+                    LogDir::retire(path).map(|retired| self.unlinker.push(log_dir, retired))
+                }
                 Action::Open => {
                     if let Some(id) = id {
                         claimed.to_open.insert(id, (log_dir, path.clone()));

@@ -10,11 +10,9 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
 use strandline_metadata::PartitionImage;
 use strandline_metadata::config::BrokerConfig;
 use strandline_types::{LeaderEpoch, TopicPartition};
-use tokio::task::JoinHandle;
 
 use super::handle::Partition;
 use super::opening::ToOpen;
@@ -22,29 +20,6 @@ use super::removal::Disposal;
 use super::table::PartitionManager;
 
 type Opened = Vec<(Arc<Partition>, Arc<PartitionImage>)>;
-
-/// Each job has other names, so there is at most one for each replica.
-#[derive(Default)]
-pub(super) struct LateJobs(Mutex<Vec<(HashSet<TopicPartition>, JoinHandle<()>)>>);
-
-impl LateJobs {
-    pub fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
-    }
-
-    pub fn forget_ended(&self) {
-        self.0.lock().retain(|(_, task)| !task.is_finished());
-    }
-
-    fn has(&self, name: &TopicPartition) -> bool {
-        self.0.lock().iter().any(|(names, _)| names.contains(name))
-    }
-
-    pub async fn join(&self) {
-        let jobs = std::mem::take(&mut *self.0.lock());
-        join_all(jobs.into_iter().map(|(_, task)| task)).await;
-    }
-}
 
 fn by_directory<T>(all: Vec<T>, log_dir: impl Fn(&T) -> usize) -> BTreeMap<usize, Vec<T>> {
     let mut groups = BTreeMap::<_, Vec<T>>::new();
@@ -94,7 +69,7 @@ impl PartitionManager {
         let blocked = to_open.extract_if(.., |wanted| {
             let name = &wanted.topic_partition;
             disks.is_hung(wanted.log_dir)
-                || self.late_jobs.has(name)
+                || self.late_jobs.any(|names| names.contains(name))
                 || self.is_in_hung_checkpoint(name)
         });
         self.postponed
@@ -138,8 +113,7 @@ impl PartitionManager {
             return Some(opened);
         }
         let manager = self.clone();
-        #[expect(clippy::disallowed_methods, reason = "`shutdown` joins it")]
-        let task = tokio::spawn(async move {
+        self.late_jobs.spawn(names, async move {
             // Otherwise each job would block one more thread.
             let returned = manager.log_dirs.health.disks.until_none_hangs(&log_dirs);
             manager.stop_moves.run_until_cancelled(returned).await;
@@ -147,7 +121,7 @@ impl PartitionManager {
             let created = created.map(|(partition, _)| (partition, Disposal::Delete));
             manager.close_all(created.collect()).await;
         });
-        self.late_jobs.0.lock().push((names, task));
+
         None
     }
 }

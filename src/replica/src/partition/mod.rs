@@ -24,6 +24,7 @@ mod handle;
 mod health;
 mod housekeeping;
 mod idle;
+mod late_jobs;
 mod leadership;
 mod log_dirs;
 mod lost_records;
@@ -50,6 +51,7 @@ mod shard;
 mod table;
 mod takeover;
 mod thread_pool;
+mod unlinker;
 mod unsaved;
 mod updates;
 mod watch;
@@ -78,6 +80,7 @@ pub use handle::{
 pub(crate) use health::Health;
 pub use housekeeping::PeriodicCheck;
 pub use idle::PartitionActivation;
+pub(crate) use late_jobs::LateJobs;
 pub use leadership::IsrRequest;
 #[doc(hidden)]
 pub use leadership::leadership_of;

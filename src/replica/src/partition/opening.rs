@@ -419,7 +419,10 @@ impl PartitionManager {
         if let Some(dir) = self.log_dirs.dirs.get(wanted.log_dir) {
             self.log_dirs.health.check_directory(wanted.log_dir, dir);
         }
-        let is_gone = wanted.path.as_ref().is_none_or(|path| self.discard(path));
+        let is_gone = wanted
+            .path
+            .as_ref()
+            .is_none_or(|path| self.discard(wanted.log_dir, path));
         // A directory that stays on a failed disk has no records, so the next start sets it aside.
         let may_succeed = if self.log_dirs.is_failed(wanted.log_dir) {
             self.log_dirs.usable().next().is_some()
@@ -435,8 +438,8 @@ impl PartitionManager {
 
     /// Frees the name of a new replica's directory. A removal needs a file descriptor, and a rename
     /// may need space.
-    fn discard(&self, path: &Path) -> bool {
-        let retire = || LogDir::retire(path).map(|retired| self.removals.push(retired));
+    fn discard(&self, log_dir: usize, path: &Path) -> bool {
+        let retire = || LogDir::retire(path).map(|retired| self.unlinker.push(log_dir, retired));
         std::fs::remove_dir_all(path).is_ok() || retire().is_ok()
     }
 

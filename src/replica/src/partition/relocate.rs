@@ -1,14 +1,19 @@
-//! Moving replicas between this broker's log directories (`AlterReplicaLogDirs`, KIP-113). One at a
-//! time; a move that a stop interrupts begins again at the next start.
+//! Moving replicas between this broker's log directories (`AlterReplicaLogDirs`, KIP-113). One move
+//! runs at a time, and a move whose source or target hangs gives up its turn until the disk
+//! responds (ADR 85). A move that a stop interrupts begins again at the next start.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use strandline_log::{LogDir, LogError, Relocation};
+use strandline_types::TopicPartition;
 use strandline_wire::ErrorCode;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::Partition;
@@ -26,11 +31,38 @@ pub struct Move {
     pub target: usize,
     copied: AtomicU64,
     stop: CancellationToken,
+    ended: CancellationToken,
 }
 
 impl Move {
     pub fn copied_bytes(&self) -> u64 {
         self.copied.load(Ordering::Acquire)
+    }
+}
+
+/// The order of the moves of a broker.
+pub(super) struct MoveQueue {
+    turn: Semaphore,
+    /// The last move of each name, until it ends. Moves of one name share their directories, so
+    /// each waits for the one before it.
+    last: Mutex<HashMap<TopicPartition, Arc<Move>>>,
+}
+
+impl MoveQueue {
+    pub fn new() -> Self {
+        Self {
+            turn: Semaphore::new(1),
+            last: Mutex::default(),
+        }
+    }
+
+    /// Waits for all moves, after `stop_moves`. No other move runs while the result is held.
+    pub async fn join(&self) -> Option<SemaphorePermit<'_>> {
+        let moves: Vec<_> = self.last.lock().values().cloned().collect();
+        for moving in moves {
+            moving.ended.cancelled().await;
+        }
+        self.turn.acquire().await.ok()
     }
 }
 
@@ -80,47 +112,85 @@ impl PartitionManager {
             target,
             copied: AtomicU64::new(0),
             stop: self.stop_moves.child_token(),
+            ended: CancellationToken::new(),
         });
         *moving = Some(new.clone());
+        let name = partition.topic_partition.clone();
+        let earlier = self.moves.last.lock().insert(name, new.clone());
         #[expect(clippy::disallowed_methods, reason = "ends at `stop_moves`")]
-        tokio::spawn(run_move(self.clone(), partition.clone(), new));
+        tokio::spawn(run_in_turn(self.clone(), partition.clone(), new, earlier));
         Ok(())
     }
-}
 
-impl PartitionManager {
     /// The checkpoints name the new directory, and the old one is durably renamed, before the
     /// marker is removed that tells which of the two is older. Blocks.
     fn finish_move(
         &self,
         retired: io::Result<PathBuf>,
         new: &Path,
+        source: usize,
         target: usize,
     ) -> io::Result<()> {
         self.write_checkpoints_of(target);
-        self.write_checkpoints();
+        self.write_checkpoints_of(source);
         let retired = retired?;
-        self.sync_names(|_| true)?;
-        self.removals.push(retired);
+        self.sync_names(|index| index == source || index == target)?;
+        self.unlinker.push(source, retired);
         LogDir::replaced(new)?;
         // After the next move, two marked directories would both claim to be the newer one.
         std::fs::File::open(new)?.sync_all()
     }
 }
 
-async fn run_move(manager: Arc<PartitionManager>, partition: Arc<Partition>, moving: Arc<Move>) {
-    let Ok(_turn) = manager.moves.acquire().await else {
-        return;
-    };
+/// Drives a move while it has the turn, and pauses it while its source or its target hangs.
+async fn run_in_turn(
+    manager: Arc<PartitionManager>,
+    partition: Arc<Partition>,
+    moving: Arc<Move>,
+    earlier: Option<Arc<Move>>,
+) {
+    let _ended = moving.ended.clone().drop_guard();
+    if let Some(earlier) = earlier {
+        earlier.ended.cancelled().await;
+    }
+    let disks = &manager.log_dirs.health.disks;
+    let log_dirs = [partition.log_dir(), moving.target];
+    let mut work = Box::pin(run_move(&manager, &partition, &moving));
+    loop {
+        let responding = disks.until_none_hangs(&log_dirs);
+        manager.stop_moves.run_until_cancelled(responding).await;
+        let _turn = manager.moves.turn.acquire().await;
+        if manager.stop_moves.is_cancelled() {
+            // A switch of directories that has begun must end before the logs are closed.
+            work.await;
+            break;
+        }
+        if disks.unless_hung(&log_dirs, &mut work).await.is_some() {
+            break;
+        }
+    }
+    let name = &partition.topic_partition;
+    let mut last = manager.moves.last.lock();
+    if last
+        .get(name)
+        .is_some_and(|other| Arc::ptr_eq(other, &moving))
+    {
+        last.remove(name);
+    }
+}
+
+async fn run_move(manager: &Arc<PartitionManager>, partition: &Arc<Partition>, moving: &Arc<Move>) {
+    let source = partition.log_dir();
     let tp = &partition.topic_partition;
     let dir = &manager.log_dirs.dirs[moving.target];
-    let result = relocate(&manager, &partition, &moving).await;
+    let result = relocate(manager, partition, moving).await;
     match result {
         Ok(retired) => {
             let (manager, new) = (manager.clone(), dir.partition_path(tp));
             let target = moving.target;
-            let finish =
-                tokio::task::spawn_blocking(move || manager.finish_move(retired, &new, target));
+            let finish = tokio::task::spawn_blocking(move || {
+                manager.finish_move(retired, &new, source, target)
+            });
             if let Err(error) = finish.await.map_err(io::Error::other).flatten() {
                 tracing::warn!(partition = %tp, %error, "the old directory of a moved replica stays until the next start");
             }
@@ -142,7 +212,7 @@ async fn run_move(manager: Arc<PartitionManager>, partition: Arc<Partition>, mov
         }
     }
     let mut current = partition.moving.lock();
-    if current.as_ref().is_some_and(|m| Arc::ptr_eq(m, &moving)) {
+    if current.as_ref().is_some_and(|m| Arc::ptr_eq(m, moving)) {
         *current = None;
     }
 }

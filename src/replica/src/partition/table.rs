@@ -16,27 +16,29 @@ use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::{ClusterImage, PartitionImage};
 use strandline_node::limits::throttle::Throttle;
 use strandline_types::{BrokerId, TopicIdPartition, TopicPartition};
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::by_name::ByName;
 use super::checkpoints::{CheckpointWriter, DirectoryCheckpoints};
 use super::deadlines::LastVisit;
 use super::directories::{Claimed, Located, Unclaimed};
-use super::directory_jobs::LateJobs;
 use super::failed::FailedReplica;
 use super::flusher::Flusher;
 use super::handle::Partition;
 use super::housekeeping::PeriodicCheck;
 use super::idle::Activations;
+use super::late_jobs::LateJobs;
 use super::leadership::{Assignment, IsrRequest, leadership_of};
 use super::log_dirs::LogDirs;
 use super::membership::disposal;
 use super::message::Message;
 use super::opening::{log_config, segment_jitter_ms};
 use super::producer_pool::ProducerPool;
-use super::removal::{Disposal, Removals};
+use super::relocate::MoveQueue;
+use super::removal::Disposal;
 use super::shard::ShardPool;
+use super::unlinker::Unlinker;
 use super::unsaved::{UnsavedLog, takes_restore_points};
 use super::updates::{PendingUpdates, Update};
 use crate::retention::ShortestRetention;
@@ -60,14 +62,13 @@ pub struct PartitionManager {
     /// The replicas that began a takeover since [`Self::new_takeovers`], by their keys.
     takeovers: Mutex<HashMap<u64, Arc<Partition>>>,
     takeover_began: Notify,
-    pub(super) removals: Removals,
+    pub(super) unlinker: Unlinker,
     pub(super) unsaved: Mutex<HashMap<TopicIdPartition, UnsavedLog>>,
     pub(super) activations: Arc<Activations>,
     pub(super) producer_pool: Arc<ProducerPool>,
     /// Where replicas that are not here yet were asked to be.
     pub(super) preferred: Mutex<HashMap<TopicPartition, usize>>,
-    /// Replicas move between directories one at a time.
-    pub(super) moves: Semaphore,
+    pub(super) moves: MoveQueue,
     pub(super) stop_moves: CancellationToken,
     /// `replica.alter.log.dirs.io.max.bytes.per.second`.
     pub(super) move_throttle: Throttle,
@@ -80,7 +81,7 @@ pub struct PartitionManager {
     pub(super) checkpoints: Vec<DirectoryCheckpoints>,
     pub(super) checkpoint_writers: Vec<CheckpointWriter>,
     pub(super) updates: PendingUpdates,
-    pub(super) late_jobs: LateJobs,
+    pub(super) late_jobs: LateJobs<HashSet<TopicPartition>>,
     /// The last periodic write of all checkpoints that has succeeded.
     pub(crate) last_checkpoints: Mutex<LastVisit>,
     pub(crate) shortest_retention: Mutex<ShortestRetention>,
@@ -95,7 +96,7 @@ impl PartitionManager {
         shards: usize,
         isr_requests: mpsc::UnboundedSender<IsrRequest>,
     ) -> std::io::Result<Self> {
-        let removals = Removals::start()?;
+        let unlinker = Unlinker::start(log_dirs.dirs.len())?;
         let mut unclaimed = Unclaimed::new();
         let mut checkpoints = Vec::new();
         let found = std::mem::take(&mut log_dirs.found);
@@ -108,7 +109,7 @@ impl PartitionManager {
             found
                 .deleted
                 .into_iter()
-                .for_each(|path| removals.push(path));
+                .for_each(|path| unlinker.push(log_dir, path));
             checkpoints.push(DirectoryCheckpoints::read(dir));
         }
         let missing = checkpoints.iter().flat_map(|c| c.high_watermarks.clone());
@@ -130,12 +131,12 @@ impl PartitionManager {
             postponed: Mutex::default(),
             takeovers: Mutex::default(),
             takeover_began: Notify::new(),
-            removals,
+            unlinker,
             unsaved: Mutex::default(),
             activations: Arc::default(),
             producer_pool: Arc::default(),
             preferred: Mutex::default(),
-            moves: Semaphore::new(1),
+            moves: MoveQueue::new(),
             stop_moves: CancellationToken::new(),
             move_throttle: Throttle::default(),
             next_key: AtomicU64::new(0),
@@ -448,9 +449,7 @@ impl PartitionManager {
     pub async fn shutdown(self: &Arc<Self>) {
         self.stop_moves.cancel();
         self.late_jobs.join().await;
-        // There is one permit for moves: a running move has ended as soon as this call has the
-        // permit.
-        let _turn = self.moves.acquire().await;
+        let _turn = self.moves.join().await;
         let mut closed: HashSet<usize> = (0..self.log_dirs.dirs.len()).collect();
         // A replica that failed to open has not been closed: its log is checked again at the next
         // start.
@@ -462,7 +461,7 @@ impl PartitionManager {
         }
         let manager = self.clone();
         let finish = tokio::task::spawn_blocking(move || {
-            manager.removals.stop();
+            manager.unlinker.stop();
             manager.write_checkpoints();
             manager.shards.stop();
             manager.log_dirs.flushers.iter().for_each(Flusher::stop);

@@ -21,7 +21,8 @@ use super::table::PartitionManager;
 
 pub(super) struct UnsavedLog {
     log_dir: usize,
-    path: PathBuf,
+    /// `None` while the directory is being renamed.
+    path: Option<PathBuf>,
     /// The deletion, or the start of the process.
     since: MonotonicMs,
 }
@@ -36,21 +37,35 @@ impl PartitionManager {
         // Without the file, a log that a crash leaves behind expires like any other that is set
         // aside.
         let _ = std::fs::write(path.join(LogDir::TOPIC_DELETED), []);
-        // Locked first, so that `may_be_unsaved` cannot miss a log that has its new name.
-        let mut unsaved = self.unsaved.lock();
-        let log = UnsavedLog {
+        // The entry comes first, so that `may_be_unsaved` cannot miss a log that has its new name.
+        // The lock is not held during the rename, because other log directories need it.
+        let log = |path| UnsavedLog {
             log_dir: partition.log_dir(),
-            path: LogDir::quarantine(path, now_ms())?,
+            path,
             since: monotonic(),
         };
-        unsaved.insert(partition.id(), log);
+        self.unsaved.lock().insert(partition.id(), log(None));
+        let renamed = LogDir::quarantine(path, now_ms());
+        let mut unsaved = self.unsaved.lock();
+        unsaved.remove(&partition.id());
+        unsaved.insert(partition.id(), log(Some(renamed?)));
         Ok(())
     }
 
     /// Whether a restore point may need a directory that was set aside. Blocks.
     pub(super) fn may_be_unsaved(&self, path: &Path) -> bool {
         // The first image tells which of an earlier process's logs are unsaved.
-        self.applied_index() == 0 || self.unsaved.lock().values().any(|log| log.path == path)
+        if self.applied_index() == 0 {
+            return true;
+        }
+        let is_in = |log_dir: usize| {
+            let dir = self.log_dirs.dirs.get(log_dir);
+            dir.is_some_and(|dir| path.starts_with(&dir.path))
+        };
+        self.unsaved.lock().values().any(|log| match &log.path {
+            Some(known) => known == path,
+            None => is_in(log.log_dir),
+        })
     }
 
     /// Finds the logs that an earlier process or this start has set aside. Blocks.
@@ -72,7 +87,7 @@ impl PartitionManager {
             if is_deleted || image.unsaved_topic(id.topic_id).is_some() {
                 let log = UnsavedLog {
                     log_dir,
-                    path,
+                    path: Some(path),
                     since: monotonic(),
                 };
                 self.unsaved.lock().insert(id, log);
@@ -90,7 +105,7 @@ impl PartitionManager {
         broker: &BrokerConfig,
     ) -> Option<Result<PartitionLog, LogError>> {
         let topic = image.unsaved_topic(id.topic_id)?;
-        let path = self.unsaved.lock().get(&id)?.path.clone();
+        let path = self.unsaved.lock().get(&id)?.path.clone()?;
         let remote = || {
             image
                 .remote_log(id)
@@ -112,26 +127,20 @@ impl PartitionManager {
             .then(|| PartitionLog::open_cleaned(name, &path, options, Offset::MAX))
     }
 
-    /// Blocks.
     fn remove_saved(&self, current: impl FnOnce() -> Arc<ClusterImage>, broker: &BrokerConfig) {
         let mut unsaved = self.unsaved.lock();
         // An image from before the lock may not know of the newest deletion.
         let image = current();
         let is_enabled = takes_restore_points(broker);
-        let is_over = |id: &TopicIdPartition, log: &mut UnsavedLog| {
+        let is_over = |id: &TopicIdPartition, log: &UnsavedLog| {
             image.unsaved_topic(id.topic_id).is_none()
                 || !is_enabled
                 || monotonic().ms_since(log.since) > UNSAVED_LIMIT_MS
                 || self.log_dirs.health.is_full(log.log_dir)
         };
-        let over: Vec<_> = unsaved.extract_if(is_over).collect();
-        drop(unsaved);
-        for (_, UnsavedLog { path, .. }) in over {
-            match LogDir::retire(&path) {
-                Ok(retired) => self.removals.push(retired),
-                Err(error) => {
-                    tracing::warn!(path = %path.display(), %error, "the log of a deleted topic could not be removed");
-                }
+        for (_, log) in unsaved.extract_if(|id, log| log.path.is_some() && is_over(id, log)) {
+            if let Some(path) = log.path {
+                self.unlinker.retire(log.log_dir, path);
             }
         }
     }
