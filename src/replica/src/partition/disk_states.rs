@@ -48,6 +48,10 @@ impl DiskStates {
         }
     }
 
+    pub async fn until_hung(&self, log_dir: usize) {
+        self.wait_for(|states| any_hangs(states, &[log_dir])).await;
+    }
+
     pub async fn until_none_hangs(&self, log_dirs: &[usize]) {
         self.wait_for(|states| !any_hangs(states, log_dirs)).await;
     }

@@ -29,6 +29,7 @@ use super::lost_records::LostRecords;
 use super::mailbox::Mailbox;
 use super::message::Message;
 use super::open_transactions::OpenTransactions;
+use super::read_threads::ReadThreads;
 use super::rejected_batches::RejectedBatches;
 use super::relocate::Move;
 use super::shard::ShardPool;
@@ -156,6 +157,7 @@ pub struct Partition {
     pub(super) deadlines: Arc<Deadlines>,
     /// Of all log directories.
     pub(super) health: Arc<Health>,
+    pub(super) read_threads: Arc<ReadThreads>,
     /// Fetches that wait for new records or a new high watermark.
     watchers: Watchers,
     /// Rejected batches that their producers may retry.
@@ -194,6 +196,7 @@ impl Partition {
         config: TopicConfig,
         shards: &ShardPool,
         health: Arc<Health>,
+        read_threads: Arc<ReadThreads>,
     ) -> Self {
         Self {
             topic_partition,
@@ -218,6 +221,7 @@ impl Partition {
             gate: shards.gate_of(key),
             deadlines: shards.deadlines.clone(),
             health,
+            read_threads,
             watchers: Watchers::default(),
             refusals: RejectedBatches::default(),
             has_surplus_producers: AtomicBool::new(false),
@@ -372,7 +376,10 @@ impl Partition {
     pub fn report_read(&self, request: &str, error: &LogError) -> Option<ErrorCode> {
         self.report(error);
         let code = super::read::error_code(error)?;
-        tracing::error!(partition = %self.topic_partition, %error, "{request} failed");
+        // The monitor has logged the hang, and each retry of each client would repeat that.
+        if !super::read::is_abandoned(error) {
+            tracing::error!(partition = %self.topic_partition, %error, "{request} failed");
+        }
         Some(code)
     }
 

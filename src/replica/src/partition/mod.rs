@@ -41,6 +41,7 @@ mod producer_admission;
 mod producer_expiry;
 mod producer_pool;
 mod read;
+mod read_threads;
 mod rejected_batches;
 mod relocate;
 mod removal;

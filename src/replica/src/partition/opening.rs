@@ -258,6 +258,7 @@ impl PartitionManager {
                 wanted.config,
                 &self.shards,
                 self.log_dirs.health.clone(),
+                self.read_threads.clone(),
             ));
             let (committed_end, log_end_offset) = (wanted.committed_end, log.log_end_offset());
             if partition.lost_records.detect(committed_end, log_end_offset) {

@@ -1,7 +1,7 @@
 //! Reads records from the local disk without blocking the reactor: bytes in the page cache are read
-//! at once, the rest on the blocking pool. Every batch is checked against its producer's CRC before
-//! it leaves the broker; bytes that were checked since the start and are still in the page cache
-//! are left to the kernel to send (ADR 44).
+//! at once, the rest on a thread that may block. Every batch is checked against its producer's CRC
+//! before it leaves the broker; bytes that were checked since the start and are still in the page
+//! cache are left to the kernel to send (ADR 44).
 
 use std::io;
 use std::sync::LazyLock;
@@ -12,6 +12,9 @@ use strandline_types::BufferPool;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchError, HeaderError, split_batches, verify_crc};
 use thiserror::Error;
+
+use super::handle::Partition;
+use super::read_threads::ReadAbandoned;
 
 /// Responses of at most a mebibyte (`max.partition.fetch.bytes` of Kafka's clients) share these
 /// buffers.
@@ -27,20 +30,58 @@ enum Corruption {
     Length,
 }
 
+impl Partition {
+    /// Runs a read of this replica's files on a thread of its log directory. Fails with a retriable
+    /// error if the read hangs with that directory.
+    #[doc(hidden)]
+    pub async fn on_read_thread<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, LogError> {
+        let result = self
+            .read_threads
+            .run(&self.health.disks, self.log_dir(), self.topic_id, read);
+        result.await.map_err(|abandoned| LogError::Io {
+            path: self.topic_partition.to_string().into(),
+            source: io::Error::other(abandoned),
+        })
+    }
+
+    /// As [`read_batches`], with [`Partition::on_read_thread`] for bytes outside the page cache.
+    #[doc(hidden)]
+    pub async fn read_batches(&self, slice: LogSlice) -> Result<Bytes, LogError> {
+        let bytes = match read_cached(slice.clone()) {
+            Ok(bytes) => bytes,
+            Err(read_rest) => self.on_read_thread(read_rest).await??,
+        };
+        verified_batches(&slice, &bytes)
+    }
+}
+
 /// The whole batches of a slice, at least one, as bytes. A corrupt first batch is an error with its
-/// position.
+/// position. Bytes outside the page cache are read on the blocking pool, which all disks share.
 pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
-    let bytes = read(&slice).await.map_err(|source| LogError::Io {
-        path: slice.segment.log_path.clone(),
-        source,
-    })?;
+    let bytes = match read_cached(slice.clone()) {
+        Ok(bytes) => bytes,
+        Err(read_rest) => {
+            let joined = tokio::task::spawn_blocking(read_rest).await;
+            joined.map_err(|error| LogError::Io {
+                path: slice.segment.log_path.clone(),
+                source: io::Error::other(error),
+            })??
+        }
+    };
+    verified_batches(&slice, &bytes)
+}
+
+fn verified_batches(slice: &LogSlice, bytes: &Bytes) -> Result<Bytes, LogError> {
     let mut end = 0;
     let mut corruption = None;
     let mut end_offset = None;
     // No CRC covers a base offset, so a batch behind a gap is served only if the next one confirms
     // it.
     let mut unconfirmed = None;
-    for found in split_batches(&bytes) {
+    for found in split_batches(bytes) {
         let checked = match found {
             Ok((_, header)) if end_offset > Some(header.base_offset) => break,
             Ok((at, header)) => verify_crc(&header, &bytes[at..at + header.size()])
@@ -68,7 +109,7 @@ pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
     match corruption {
         Some(reason) if end == 0 => Err(LogError::Corrupt {
             position: slice.position,
-            offset: first_offset(&bytes),
+            offset: first_offset(bytes),
             path: slice.segment.log_path.clone(),
             reason: reason.to_string(),
         }),
@@ -85,7 +126,9 @@ fn first_offset(bytes: &[u8]) -> i64 {
         .map_or(-1, |first| i64::from_be_bytes(*first))
 }
 
-async fn read(slice: &LogSlice) -> io::Result<Bytes> {
+/// The bytes of a slice if the page cache has them all, and otherwise the blocking read of the
+/// rest.
+fn read_cached(slice: LogSlice) -> Result<Bytes, impl FnOnce() -> Result<Bytes, LogError> + Send> {
     let (length, position) = (slice.length, slice.position);
     let mut buffer = BUFFERS.take(length);
     // `WouldBlock`: not in the page cache. Anything else shows again in the blocking read.
@@ -93,16 +136,28 @@ async fn read(slice: &LogSlice) -> io::Result<Bytes> {
         .segment
         .read_at_cached(&mut buffer.as_mut()[..length], position)
         .unwrap_or_default();
-    if cached < length {
-        let segment = slice.segment.clone();
-        let read = tokio::task::spawn_blocking(move || {
-            let rest = &mut buffer.as_mut()[cached..length];
-            segment.read_at(rest, position + cached as u64)?;
-            Ok::<_, io::Error>(buffer)
-        });
-        buffer = read.await.map_err(io::Error::other)??;
+    if cached >= length {
+        return Ok(buffer.freeze(length));
     }
-    Ok(buffer.freeze(length))
+    let segment = slice.segment;
+    Err(move || {
+        let rest = &mut buffer.as_mut()[cached..length];
+        let read = segment.read_at(rest, position + cached as u64);
+        read.map_err(|source| LogError::Io {
+            path: segment.log_path.clone(),
+            source,
+        })?;
+        Ok(buffer.freeze(length))
+    })
+}
+
+pub(super) fn is_abandoned(error: &LogError) -> bool {
+    let LogError::Io { source, .. } = error else {
+        return false;
+    };
+    source
+        .get_ref()
+        .is_some_and(<dyn std::error::Error + Send + Sync>::is::<ReadAbandoned>)
 }
 
 /// The error code of a failed read. A missing file has none, because retention, compaction or a

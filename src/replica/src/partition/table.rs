@@ -35,6 +35,7 @@ use super::membership::disposal;
 use super::message::Message;
 use super::opening::{log_config, segment_jitter_ms};
 use super::producer_pool::ProducerPool;
+use super::read_threads::ReadThreads;
 use super::relocate::MoveQueue;
 use super::removal::Disposal;
 use super::shard::ShardPool;
@@ -63,6 +64,7 @@ pub struct PartitionManager {
     takeovers: Mutex<HashMap<u64, Arc<Partition>>>,
     takeover_began: Notify,
     pub(super) unlinker: Unlinker,
+    pub(super) read_threads: Arc<ReadThreads>,
     pub(super) unsaved: Mutex<HashMap<TopicIdPartition, UnsavedLog>>,
     pub(super) activations: Arc<Activations>,
     pub(super) producer_pool: Arc<ProducerPool>,
@@ -122,6 +124,7 @@ impl PartitionManager {
         Ok(Self {
             node_id,
             shards: ShardPool::start(log_dirs.dirs.len(), shards)?,
+            read_threads: Arc::new(ReadThreads::start(log_dirs.dirs.len())?),
             log_dirs,
             isr_requests,
             table: ArcSwap::default(),
@@ -464,6 +467,7 @@ impl PartitionManager {
             manager.unlinker.stop();
             manager.write_checkpoints();
             manager.shards.stop();
+            manager.read_threads.stop();
             manager.log_dirs.flushers.iter().for_each(Flusher::stop);
             for (index, dir) in manager.log_dirs.usable() {
                 if closed.contains(&index)

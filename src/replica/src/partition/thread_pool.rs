@@ -1,6 +1,6 @@
 //! Threads of one log directory, at which topics take turns.
 //!
-//! Each partition has at most one job in a pool, which bounds the queue.
+//! The users of a pool bound its queue, most of them by one job for each partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
