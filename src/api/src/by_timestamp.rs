@@ -138,18 +138,24 @@ async fn off_reactor<T: Send + 'static>(
     partition: &Partition,
     search: impl FnOnce() -> Result<T, LogError> + Send + 'static,
 ) -> Result<T, ErrorCode> {
-    let lookups = &call.lanes().timestamp_lookups;
-    lookups
-        .run(&call.peer, search)
-        .await
-        .map_err(|_| ErrorCode::UnknownServerError)?
-        .map_err(
-            |error| match partition.report_read("a lookup by timestamp", &error) {
-                Some(_) => ErrorCode::KafkaStorageError,
-                // Clients retry it at once.
-                None => ErrorCode::NotLeaderOrFollower,
-            },
-        )
+    // The turn lasts until the search ends or hangs with its disk, even if the caller is cancelled.
+    let turn = call.lanes().timestamp_lookups.take(&call.peer).await;
+    let turn = Arc::new(tokio::sync::Mutex::new(Some(turn)));
+    let held = turn.clone();
+    let searching = partition.on_read_thread(move || {
+        let found = search();
+        drop(held);
+        found
+    });
+    let found = searching.await.flatten();
+    drop(turn.lock().await.take());
+    found.map_err(
+        |error| match partition.report_read("a lookup by timestamp", &error) {
+            Some(_) => ErrorCode::KafkaStorageError,
+            // Clients retry it at once.
+            None => ErrorCode::NotLeaderOrFollower,
+        },
+    )
 }
 
 fn found_locally(view: &LogView, found: Option<FoundTimestamp>) -> OffsetAndTimestamp {

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use strandline_types::sync::{Mutex, MutexGuard};
 
+use crate::disk_waits::read_exact_at;
 use crate::index_tail::IndexTail;
 use crate::open_files::PooledFile;
 
@@ -145,7 +146,7 @@ impl IndexFile {
     /// An entry that the file has.
     fn entry<const N: usize>(&self, number: u64) -> io::Result<[u8; N]> {
         let mut entry = [0; N];
-        self.file()?.read_exact_at(&mut entry, number * N as u64)?;
+        read_exact_at(&*self.file()?, &mut entry, number * N as u64)?;
         Ok(entry)
     }
 
@@ -187,8 +188,7 @@ impl IndexFile {
         // The last steps are those of a search in memory: a read costs more than its bytes.
         let mut block = [[0; N]; BLOCK_ENTRIES as usize];
         let block = block.get_mut(..(high - low) as usize).unwrap_or_default();
-        self.file()?
-            .read_exact_at(block.as_flattened_mut(), low * N as u64)?;
+        read_exact_at(&*self.file()?, block.as_flattened_mut(), low * N as u64)?;
         let below = block.partition_point(at_or_below);
         Ok(below
             .checked_sub(1)

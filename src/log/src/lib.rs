@@ -23,6 +23,7 @@ mod config;
 mod corruption;
 mod directory_place;
 mod disk_reads;
+mod disk_waits;
 mod durability;
 mod epoch_checkpoint;
 mod epochs;
@@ -74,6 +75,8 @@ pub use compaction::{
 pub use config::LogConfig;
 pub use corruption::SegmentScan;
 pub use directory_place::DirectoryPlace;
+#[doc(hidden)]
+pub use disk_waits::{read_exact_at, without_disk_wait};
 pub use epoch_checkpoint::{EpochCheckpoint, write_leader_epochs};
 pub use epochs::LeaderEpochs;
 pub use error::{AppendError, FetchedError, LogError, ReadError};

@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 
 use strandline_types::sync::Mutex;
 
+use crate::disk_waits::allow_disk_wait;
 use crate::durability::FileId;
 use crate::freeing::free;
 
@@ -82,6 +83,7 @@ impl PooledFile {
         if let Some(file) = &*slot {
             return Ok(file.clone());
         }
+        allow_disk_wait()?;
         let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         let metadata = file.metadata()?;
         if FileId::of(&metadata) != self.id || metadata.dev() != self.device {

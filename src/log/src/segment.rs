@@ -3,7 +3,6 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,6 +14,7 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
 use crate::checked::CheckedBytes;
 use crate::disk_reads::reaches_disk;
+use crate::disk_waits::read_exact_at;
 use crate::durability::{Durability, FileId};
 use crate::error::LogError;
 use crate::index::{OffsetIndex, TimeIndex};
@@ -334,7 +334,7 @@ impl Segment {
     fn read_unwatched(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         match self.buffer.read(buffer, position)? {
             [] => Ok(()),
-            in_file => self.file()?.read_exact_at(in_file, position),
+            in_file => read_exact_at(&*self.file()?, in_file, position),
         }
     }
 

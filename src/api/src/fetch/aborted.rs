@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use strandline_log::{AbortedTransaction, LogError, LogSlice, LogView, decode_transaction_index};
+use strandline_replica::partition::Partition;
 use strandline_types::Offset;
 
 /// Producer ids and first offsets, as a response has them.
@@ -18,6 +19,7 @@ fn shown(transactions: impl IntoIterator<Item = AbortedTransaction>) -> Aborted 
 
 /// The transactions in the first `length` bytes of a slice of the local log, which holds the offset `from`.
 pub(super) async fn aborted_locally(
+    partition: &Partition,
     view: &Arc<LogView>,
     slice: LogSlice,
     length: usize,
@@ -26,16 +28,12 @@ pub(super) async fn aborted_locally(
     if !view.has_aborted_transactions() {
         return Ok(Vec::new());
     }
-    let (view, path) = (view.clone(), slice.segment.log_path.clone());
-    let reading = tokio::task::spawn_blocking(move || {
+    let view = view.clone();
+    let reading = partition.on_read_thread(move || {
         let until = slice.end_offset(length)?.unwrap_or(view.last_stable_offset);
         view.aborted_transactions(from, until)
     });
-    let found = reading.await.map_err(|error| LogError::Io {
-        path,
-        source: std::io::Error::other(error),
-    })?;
-    found.map(shown)
+    reading.await?.map(shown)
 }
 
 /// The transactions in `from..until` of a remote segment, whose side object lists them. `None` if

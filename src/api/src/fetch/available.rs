@@ -1,6 +1,8 @@
 //! Counts the bytes that a response could have now, without reading them. A fetch that waits for
 //! `min.bytes` then reads its records only once.
 
+use strandline_log::without_disk_wait;
+
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 
@@ -35,11 +37,12 @@ pub(super) fn available(
         if wanted == 1 {
             return 1;
         }
-        found += match view.slice(offset, most.min(limit), reader.limit(&view)) {
-            Ok(Some(slice)) => slice.length,
-            Ok(None) => 0,
-            // The read finds out and tells the client.
-            Err(_) => return wanted,
+        let lookup = || view.slice(offset, most.min(limit), reader.limit(&view));
+        found += match without_disk_wait(lookup) {
+            Some(Ok(Some(slice))) => slice.length,
+            Some(Ok(None)) => 0,
+            // The read waits for the disk, or finds the error and tells the client.
+            Some(Err(_)) | None => return wanted,
         };
     }
     found

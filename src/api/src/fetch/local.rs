@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use strandline_log::{LogSlice, LogView, ReadError};
-use strandline_replica::partition::{Partition, read_batches};
+use strandline_log::{LogSlice, LogView, ReadError, without_disk_wait};
+use strandline_replica::partition::Partition;
 use strandline_types::Piece;
 
 use super::aborted::{Aborted, aborted_locally};
@@ -11,6 +11,7 @@ use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use super::response_budget::ResponseBudget;
 use crate::Call;
+use crate::local_slice::local_slice;
 
 /// Adds the local records of each partition to its response.
 pub(super) async fn read_local(
@@ -79,12 +80,13 @@ async fn read_one(
     reader: &Reader,
     budget: &mut ResponseBudget<'_>,
 ) -> Result<Option<LocalRecords>, ReadError> {
-    let Some(slice) = view.slice(offset, max_bytes, reader.limit(view))? else {
+    let Some(slice) = local_slice(partition, view, offset, max_bytes, reader.limit(view)).await?
+    else {
         return Ok(None);
     };
     let aborted = async |slice: LogSlice, length: usize| {
         if reader.is_read_committed() {
-            aborted_locally(view, slice, length, offset).await
+            aborted_locally(partition, view, slice, length, offset).await
         } else {
             Ok(Vec::new())
         }
@@ -108,7 +110,7 @@ async fn read_one(
         |read, sent| relay.inspect(|(relay, id)| relay.count(*id, partition.id(), read, sent));
     if !is_repeated
         && referring.is_none()
-        && let Some(range) = slice.checked_in_cache()?
+        && let Some(range) = without_disk_wait(|| slice.checked_in_cache()).unwrap_or(Ok(None))?
     {
         let aborted = aborted(slice, range.length).await?;
         budget.add(range.length);
@@ -121,7 +123,7 @@ async fn read_one(
     let Some(held) = budget.take(slice.length).await else {
         return Ok(None);
     };
-    let bytes = read_batches(slice.clone()).await?;
+    let bytes = partition.read_batches(slice.clone()).await?;
     if is_repeated {
         view.check_epochs(&slice, &bytes)?;
     }

@@ -10,7 +10,7 @@ use strandline_coordinator::family_of;
 use strandline_metadata::ClusterImage;
 use strandline_node::limits::memory::Held;
 use strandline_node::security::peer::ANONYMOUS;
-use strandline_replica::partition::{Partition, read_batches};
+use strandline_replica::partition::Partition;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::reader::RemoteRecords;
 use strandline_tiering::streams::{PartitionRead, RemoteFetch};
@@ -23,6 +23,7 @@ use super::aborted::{Aborted, aborted_locally, aborted_remotely};
 use super::reader::Reader;
 use super::reading::Reading;
 use super::response_budget::ResponseBudget;
+use crate::local_slice::local_slice;
 use crate::{CONSOLE_CLIENT_ID, Call};
 use strandline_remote::Tier;
 
@@ -265,10 +266,12 @@ async fn behind_gap(
     if at <= offset || at < view.local_log_start_offset {
         return None;
     }
-    match view.slice(at, max_bytes, reader.limit(&view)) {
+    match local_slice(partition, &view, at, max_bytes, reader.limit(&view)).await {
         Ok(Some(slice)) => {
-            let bytes = read_batches(slice.clone()).await.ok()?;
-            let aborted = aborted_locally(&view, slice, bytes.len(), at).await.ok()?;
+            let bytes = partition.read_batches(slice.clone()).await.ok()?;
+            let aborted = aborted_locally(partition, &view, slice, bytes.len(), at)
+                .await
+                .ok()?;
             Some((bytes, aborted))
         }
         Ok(None) if at <= reader.limit(&view) => Some((end_of_gap(at, lineage), Vec::new())),

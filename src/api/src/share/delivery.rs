@@ -14,7 +14,7 @@ use futures::stream::FuturesUnordered;
 use strandline_coordinator::share::{
     AcquireLimit, BatchSpan, ReadBatches, SessionKey, SharePartition,
 };
-use strandline_log::LogView;
+use strandline_log::{LogView, without_disk_wait};
 use strandline_metadata::config::OffsetReset;
 use strandline_node::limits::memory::AnswerMemory;
 use strandline_node::limits::quotas::QuotaKind;
@@ -408,11 +408,12 @@ impl Delivery<'_> {
             }) {
                 Ok((false, None)) => 0,
                 Ok((false, Some(from))) if from >= self.limit(&view) => 0,
-                Ok((false, Some(from))) => view
-                    .slice(from, wanted, self.limit(&view))
-                    .ok()
-                    .flatten()
-                    .map_or(wanted, |slice| slice.length),
+                Ok((false, Some(from))) => {
+                    without_disk_wait(|| view.slice(from, wanted, self.limit(&view)))
+                        .and_then(Result::ok)
+                        .flatten()
+                        .map_or(wanted, |slice| slice.length)
+                }
                 Ok((true, _)) | Err(_) => wanted,
             }
         });

@@ -1,16 +1,18 @@
 //! Reads batches for a share group from either tier, and tells which of them can be delivered.
 
 use std::ops::{Range, RangeInclusive};
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use strandline_coordinator::share::{BatchSpan, ReadBatches};
-use strandline_log::{AbortedTransaction, LogError, LogView, ReadError, decode_transaction_index};
+use strandline_log::{
+    AbortedTransaction, LogView, ReadError, decode_transaction_index, read_exact_at,
+    without_disk_wait,
+};
 use strandline_node::limits::memory::Held;
-use strandline_replica::partition::{Partition, read_batches};
+use strandline_replica::partition::Partition;
 use strandline_tiering::reader::RemoteRecords;
 use strandline_types::{FileRange, Offset, Piece};
 use strandline_wire::ErrorCode;
@@ -18,6 +20,7 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches};
 
 use crate::Call;
 use crate::fetch::RemoteReads;
+use crate::local_slice::local_slice;
 use strandline_remote::Tier;
 
 /// The size of a remote read. The number of records in it is not known beforehand.
@@ -88,7 +91,7 @@ pub(super) async fn read(
     if request.offsets.start < view.local_log_start_offset {
         return read_remote(call, partition, view, &request, remote).await;
     }
-    Poll::Ready(match read_local(call, view, &request).await {
+    Poll::Ready(match read_local(call, partition, view, &request).await {
         Ok(read) => Ok(read),
         Err(ReadError::OffsetOutOfRange { .. }) => Ok(None),
         Err(ReadError::Log(error)) => partition
@@ -99,16 +102,17 @@ pub(super) async fn read(
 
 async fn read_local(
     call: &Call,
+    partition: &Partition,
     view: &Arc<LogView>,
     request: &ReadRequest,
 ) -> Result<Option<Read>, ReadError> {
     let Range { start, end } = request.offsets;
-    let Some(mut slice) = view.slice(start, request.max_bytes, end)? else {
+    let Some(mut slice) = local_slice(partition, view, start, request.max_bytes, end).await? else {
         return Ok(Some(without_batches(start..end)));
     };
     let last_wanted = start.saturating_add(request.max_records - 1);
     if last_wanted < end
-        && let Some(last) = view.slice(last_wanted, 1, end)?
+        && let Some(last) = local_slice(partition, view, last_wanted, 1, end).await?
         && Arc::ptr_eq(&last.segment, &slice.segment)
     {
         slice.length = slice
@@ -118,30 +122,27 @@ async fn read_local(
     if slice.length == 0 {
         return Ok(Some(without_batches(start..start)));
     }
-    let path = slice.segment.log_path.clone();
     let fits = request.is_first || slice.length <= request.max_bytes;
-    let cached = slice.checked_in_cache()?.filter(|_| fits);
-    let (records, headers) =
-        if let Some(found) = cached.and_then(|range| cached_batches(range, request)) {
-            found
-        } else {
-            let Some(held) = take_memory(call, request, slice.length).await else {
-                return Ok(None);
-            };
-            let bytes = held.until_dropped(read_batches(slice).await?);
-            let headers = headers(&bytes, request);
-            (bytes.into(), headers)
+    let cached = without_disk_wait(|| slice.checked_in_cache()).unwrap_or(Ok(None))?;
+    let cached = cached.filter(|_| fits);
+    let (records, headers) = if let Some(found) =
+        cached.and_then(|range| without_disk_wait(|| cached_batches(range, request))?)
+    {
+        found
+    } else {
+        let Some(held) = take_memory(call, request, slice.length).await else {
+            return Ok(None);
         };
+        let bytes = held.until_dropped(partition.read_batches(slice).await?);
+        let headers = headers(&bytes, request);
+        (bytes.into(), headers)
+    };
     let mut aborted = Vec::new();
     if request.is_read_committed && view.has_aborted_transactions() {
         let view = view.clone();
         let until = end_offset(&headers, start);
-        let found =
-            tokio::task::spawn_blocking(move || view.aborted_transactions(start, until)).await;
-        aborted = found.map_err(|error| LogError::Io {
-            path,
-            source: std::io::Error::other(error),
-        })??;
+        let read = move || view.aborted_transactions(start, until);
+        aborted = partition.on_read_thread(read).await??;
     }
     Ok(Some(classify(records, &headers, start, &aborted)))
 }
@@ -153,10 +154,7 @@ fn cached_batches(
 ) -> Option<(Piece, Vec<(usize, BatchHeader)>)> {
     let (mut headers, mut at, mut bytes) = (Vec::new(), 0, [0; BATCH_HEADER_BYTES]);
     while at < range.length {
-        range
-            .file
-            .read_exact_at(&mut bytes, range.position + at as u64)
-            .ok()?;
+        read_exact_at(&range.file, &mut bytes, range.position + at as u64).ok()?;
         let header = BatchHeader::decode(&bytes).ok()?;
         if !request.wants(at, &header) {
             break;
