@@ -1,12 +1,15 @@
 //! Each layer of a crate uses only the layers below it. A layer is a folder or a file at the top of the crate's `src`.
 //!
 //! A layer uses another one where its production code has a path into it: `crate::other`, or `super::other` at the top.
+//!
+//! Some crates have a core and modules beside it. The core uses none of those modules, not even
+//! through a name that the crate's root imports from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use quote::ToTokens;
-use syn::Item;
+use syn::{Item, UseTree};
 
 use crate::source::{SourceFile, is_test, production};
 
@@ -33,6 +36,15 @@ const LAYERS: &[(&str, &[&str])] = &[
             "telemetry",
             "runtime",
         ],
+    ),
+];
+
+/// The crates that have a core, and their modules beside it. Every other module is of the core.
+const BESIDE_THE_CORE: &[(&str, &[&str])] = &[
+    ("tiering", &["backup", "orphans", "relay"]),
+    (
+        "remote",
+        &["backup", "orphans", "reconciler", "relay", "usage"],
     ),
 ];
 
@@ -145,6 +157,67 @@ fn upward(arrows: &Arrows<'_>, layers: &[&str]) -> Vec<String> {
     complaints
 }
 
+/// Collects the names that a `use` brings into scope.
+fn imported_names(tree: &UseTree, names: &mut BTreeSet<String>) {
+    match tree {
+        UseTree::Path(path) => imported_names(&path.tree, names),
+        UseTree::Name(name) => drop(names.insert(name.ident.to_string())),
+        UseTree::Rename(name) => drop(names.insert(name.rename.to_string())),
+        UseTree::Group(group) => {
+            for tree in &group.items {
+                imported_names(tree, names);
+            }
+        }
+        UseTree::Glob(_) => panic!("a glob at a crate's root hides where a name comes from"),
+    }
+}
+
+/// The paths of the core that lead into one of `siblings`.
+fn uses_of_siblings(files: &[SourceFile], siblings: &[&str]) -> Vec<String> {
+    let mut forbidden: BTreeSet<String> = siblings.iter().map(|name| (*name).into()).collect();
+    let roots = files.iter().filter(|f| f.path.ends_with("/src/lib.rs"));
+    for item in roots.flat_map(|root| &root.tree.items) {
+        if let Item::Use(item) = item
+            && let UseTree::Path(path) = &item.tree
+            && siblings.iter().any(|sibling| path.ident == sibling)
+        {
+            imported_names(&path.tree, &mut forbidden);
+        }
+    }
+    let mut complaints = Vec::new();
+    for file in files {
+        let core = layer_of(&file.path).filter(|(layer, _)| !siblings.contains(layer));
+        let Some((_, depth)) = core else {
+            continue;
+        };
+        let mut needs = BTreeSet::new();
+        for item in file.tree.items.iter().filter(|item| !is_for_tests(item)) {
+            paths_from_root(item.to_token_stream(), depth, &mut needs);
+        }
+        let used = needs.intersection(&forbidden);
+        complaints.extend(used.map(|name| format!("{} uses {name}", file.path)));
+    }
+    complaints
+}
+
+#[test]
+fn the_core_uses_no_module_beside_it() {
+    for (package, siblings) in BESIDE_THE_CORE {
+        let mut files = production();
+        files.retain(|file| file.package == *package);
+        let modules = arrows(&files);
+        for sibling in *siblings {
+            assert!(modules.contains_key(sibling), "{package} has no {sibling}");
+        }
+        let complaints = uses_of_siblings(&files, siblings);
+        assert!(
+            complaints.is_empty(),
+            "move the shared part into the core, or let the core call a trait:\n{}",
+            complaints.join("\n")
+        );
+    }
+}
+
 #[test]
 fn each_layer_uses_only_those_below() {
     for (package, layers) in LAYERS {
@@ -188,6 +261,18 @@ mod tests {
             file("z.rs", "struct Z;"),
         ];
         assert_eq!(complaints(&files), ["c uses a (src/broker/src/c/mod.rs)"]);
+    }
+
+    #[test]
+    fn a_name_that_the_root_imports_from_a_sibling_counts() {
+        let files = [
+            file("lib.rs", "pub use b::{x::B, Old as New}; use a::A;"),
+            file("a.rs", "use crate::{A, New};"),
+            file("c.rs", "use crate::b::x;"),
+            file("b/x.rs", "use crate::{A, B};"),
+        ];
+        let expected = ["src/broker/src/a.rs uses New", "src/broker/src/c.rs uses b"];
+        assert_eq!(uses_of_siblings(&files, &["b"]), expected);
     }
 
     #[test]

@@ -101,8 +101,7 @@ pub fn agreed_end_offset<'a>(
 }
 
 /// The segment that may serve `offset`, and the end (exclusive) of the offsets that it may serve.
-/// It is the newest copy whose epoch at `offset` is the log's. `segments` are readable and sorted
-/// by base offset.
+/// The newest copy whose epoch at `offset` is the log's wins. `readable` is sorted by base offset.
 pub fn holder<'a>(
     readable: impl DoubleEndedIterator<Item = &'a RemoteLogSegmentMetadata>,
     offset: Offset,

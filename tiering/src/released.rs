@@ -266,3 +266,48 @@ impl CopyMemory {
         self.reserve(bytes).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::{ClusterImage, MetadataRecord};
+
+    use super::*;
+    use crate::orphans::tests::store_with;
+    use crate::planner::tests::remote_segment;
+    use crate::read::reader::RemoteReader;
+    use crate::read::streams::PartitionRead;
+
+    #[tokio::test]
+    async fn only_a_released_fetch_starts_its_downloads_on_drop() {
+        let (_store, cache) = store_with(1).await;
+        let segment = remote_segment(0, 1);
+        let mut image = ClusterImage::default();
+        image.apply(MetadataRecord::RemoteSegment(segment.clone()));
+        let log = image.remote_state(segment.partition).unwrap();
+        let lineage = &segment.segment_leader_epochs;
+        let read = PartitionRead::new(segment.partition, log, lineage, 0..1, 1000);
+        let ended = CancellationToken::new();
+        let new_streams = || {
+            RemoteStreams::new(RemoteReader {
+                cache: cache.clone(),
+                decode: |_| None,
+            })
+        };
+
+        let streams = new_streams();
+        let fetch = streams.fetch(1, &ended);
+        assert!(fetch.read(&read).is_pending());
+        assert_eq!(streams.held_bytes(), 0);
+        drop(fetch);
+        assert!(streams.held_bytes() > 0);
+
+        let streams = new_streams();
+        let fetch = streams.fetch_for(1, &ended, String::new);
+        assert!(fetch.read(&read).is_pending());
+        drop(fetch);
+        assert_eq!(streams.held_bytes(), 0);
+        // Another fetch starts the downloads of the cancelled one.
+        streams.fetch_for(2, &ended, String::new).start_downloads();
+        assert!(streams.held_bytes() > 0);
+    }
+}

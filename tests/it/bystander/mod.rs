@@ -11,6 +11,8 @@ mod full_pools;
 mod hung_disks;
 #[cfg(target_os = "linux")]
 mod hung_metadata_logs;
+#[cfg(target_os = "linux")]
+mod hung_uploads;
 mod job;
 mod lanes;
 mod long_requests;

@@ -130,7 +130,7 @@ mod tests {
     use object_store::ObjectStoreExt;
 
     use super::*;
-    use crate::backup::restore_point::format::{PointObject, RestorePoint};
+    use crate::backup::restore_point::{PointObject, RestorePoint};
     use crate::orphans::tests::store_with;
 
     #[tokio::test]

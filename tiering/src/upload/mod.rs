@@ -110,7 +110,7 @@ pub enum UploadError {
     /// The process stops; the next start ends the attempt.
     #[error("the broker stops")]
     Stopped,
-    /// The local segment is corrupt. It is not uploaded, and no other copy may be deleted because
+    /// The local segment is corrupt and is not uploaded. No other copy may be deleted because
     /// of it.
     #[error("{}: {reason} at byte {position}", path.display())]
     Corrupt {

@@ -82,6 +82,17 @@ pub(crate) fn metadata_disk(node: &Node) -> DiskState {
 }
 
 impl LogDirs {
+    #[doc(hidden)]
+    pub fn is_hung(&self, log_dir: usize) -> bool {
+        self.health.disks.is_hung(log_dir)
+    }
+
+    /// `None` as soon as the directory hangs. `work` does not begin if it already does.
+    #[doc(hidden)]
+    pub async fn unless_hung<T>(&self, log_dir: usize, work: impl Future<Output = T>) -> Option<T> {
+        self.health.disks.unless_hung(&[log_dir], work).await
+    }
+
     /// The directories that hang, with that of the metadata log.
     #[doc(hidden)]
     pub fn hung_paths(&self, node: &Node) -> Vec<PathBuf> {

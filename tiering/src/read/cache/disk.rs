@@ -1,8 +1,8 @@
 //! Caches chunks on a local disk, one in each file. Evicts the least recently used chunk, and
 //! checks a CRC on every read.
 //!
-//! A file has `STRCHNK1`, length u32, CRC-32C u32 (big endian), and the bytes. It is named
-//! `<segment>-<chunk>.chunk`, in one of 256 folders, and is written as `.tmp` and renamed. The
+//! A file has `STRCHNK1`, length u32, CRC-32C u32 (big endian), and the bytes. Its name is
+//! `<segment>-<chunk>.chunk`, in one of 256 folders. A write renames a `.tmp` file. The
 //! start counts the chunks and removes their `.tmp` files. A directory with any other file was
 //! named by mistake, so the cache rejects it and touches nothing in it. Any failure of the cache
 //! only costs a GET.

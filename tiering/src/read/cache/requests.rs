@@ -241,3 +241,33 @@ impl Requests {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::orphans::tests::store_with;
+    use crate::planner::tests::remote_segment;
+
+    #[tokio::test]
+    async fn a_group_sends_its_gets_when_its_last_member_is_cancelled() {
+        let (_store, cache) = store_with(1).await;
+        let group = RequestGroup::open(&cache);
+        let requests = group.requests.clone();
+        let load = requests.range(&remote_segment(0, 1), ObjectKind::Log, 0..1);
+        let other_member = group.clone();
+        let other_turn = cache.start(async move {
+            std::future::pending::<()>().await;
+            drop(other_member);
+        });
+
+        drop(group);
+        tokio::task::yield_now().await;
+        assert_eq!(requests.wanted.lock().len(), 1);
+
+        other_turn.abort();
+        let loaded = tokio::time::timeout(Duration::from_secs(60), load).await;
+        assert_eq!(loaded.unwrap().unwrap(), "x");
+    }
+}
