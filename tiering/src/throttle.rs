@@ -6,7 +6,7 @@
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::time::Instant;
 
 /// The most that one request can cost the requests behind it, about Kafka's window of eleven seconds.

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use minicbor::{Decode, Decoder, Encode};
-use parking_lot::Mutex;
 use strandline_security::{ReadHalf, Stream, WriteHalf};
+use strandline_types::sync::Mutex;
 use strandline_types::{AdmittedLine, SharedLogWindow};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, mpsc, oneshot};

@@ -24,7 +24,7 @@ use std::time::Instant;
 use minicbor::{Decode, Encode};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError};
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::sync::oneshot;
 
 use strandline_types::{Mutant, is_mutant};

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use openraft::ServerState;
-use parking_lot::Mutex;
 use strandline_metadata::ControllerCommand;
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide_command};
 use strandline_metadata::{ClusterImage, ConfigResource, features};
 use strandline_types::BrokerId;
+use strandline_types::sync::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::sync::Notify;
 use uuid::Uuid;
 

@@ -12,9 +12,9 @@ use openraft::storage::RaftStateMachine;
 use openraft::{
     AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError,
 };
-use parking_lot::Mutex;
 use strandline_metadata::ClusterRecord;
 use strandline_metadata::{ClusterImage, MetadataRecord, decode_image, encode_image, features};
+use strandline_types::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::raft_data::SnapshotMetaData;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::election_gate::{Conditions, ElectionGate};

@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::future::join_all;
-use parking_lot::Mutex;
 use strandline_metadata::config::keys;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{CommandExtension, Eviction};
@@ -23,6 +22,7 @@ use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{DiskUse, LogChange, Observation, plan_eviction};
 use strandline_tiering::remote_copies::check_copies;
 use strandline_types::Offset;
+use strandline_types::sync::Mutex;
 
 use crate::upload::replica::observe_replica;
 use crate::{RemoteLogError, RemoteLogManager};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LogWindow, TopicId};
 
 const MAX_CLIENT_NOTES: usize = 16;

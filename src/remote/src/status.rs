@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_tiering::machine::{Observation, Role, Sealed, Step};
+use strandline_types::sync::Mutex;
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TimestampMs, TopicPartition};
 
 /// The tiered storage of one partition, as an operator sees it.

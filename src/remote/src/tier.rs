@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use parking_lot::Mutex;
 use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_tiering::cache::{CacheConfig, ChunkCache, DiskCache};
 use strandline_tiering::governor::Governor;
@@ -13,6 +12,7 @@ use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_tiering::streams::RemoteStreams;
 use strandline_tiering::throttle::Throttle;
 use strandline_tiering::upload::{CopyMemory, Uploader};
+use strandline_types::sync::Mutex;
 use strandline_types::{RemoteLogSegmentId, TopicIdPartition};
 use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;

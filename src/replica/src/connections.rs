@@ -7,11 +7,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::{Decodable, Encodable};
-use parking_lot::Mutex;
 use strandline_client::{ClientError, Connection};
 use strandline_node::Node;
 use strandline_node::security::InterBroker;
 use strandline_security::ClientSecurity;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, SharedLogWindow};
 use strandline_wire::ApiKey;
 

@@ -16,11 +16,11 @@ use futures::future::join_all;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use parking_lot::Mutex;
 use strandline_metadata::PartitionImage;
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_node::Node;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LeaderEpoch, TopicId, TopicIdPartition};
 use strandline_wire::{ApiKey, ErrorCode};
 

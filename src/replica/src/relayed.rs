@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use strandline_types::BrokerId;
+use strandline_types::sync::Mutex;
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 
 const MAGIC_AT: usize = 16;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::CredentialProvider;
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::aws::{AwsChain, aws_credential};

@@ -35,9 +35,9 @@ use object_store::ObjectStore;
 use object_store::client::HttpClient;
 use object_store::local::LocalFileSystem;
 use object_store::memory::InMemory;
-use parking_lot::Mutex;
 use strandline_types::ObjectName;
 use strandline_types::redact_url;
+use strandline_types::sync::Mutex;
 use thiserror::Error;
 
 use crate::address::without_login;

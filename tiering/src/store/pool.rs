@@ -15,7 +15,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService, ReqwestConnector,
 };
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 /// A GET or HEAD without a response for this long goes on, but later requests use new connections.
 const SUSPICIOUS_SILENCE: Duration = Duration::from_secs(2);

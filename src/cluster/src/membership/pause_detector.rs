@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 /// A gap of this length means that the process or its machine was paused.
 const PAUSE: Duration = Duration::from_secs(1);

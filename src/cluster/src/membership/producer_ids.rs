@@ -5,9 +5,9 @@ use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use strandline_metadata::controller::{Answer, Command, PRODUCER_ID_BLOCK};
 use strandline_quorum::{Quorum, SubmitError};
+use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use strandline_replica::partition::Partition;
 use strandline_replica::{Freshness, LeaderClaim, LeadershipCheck};
+use strandline_types::sync::Mutex;
 use strandline_types::{LeaderEpoch, Now};
 use strandline_wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::sync::Notify;
 
 /// Names of deleted topics: at most one for each topic that was deleted while the coordinator was

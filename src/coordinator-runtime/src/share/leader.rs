@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use strandline_coordinator::Reservation;
 use strandline_coordinator::share::{
     DeliveryConfig, ShareCommand, ShareKey, SharePartition, StateCommand, Ticket,
 };
 use strandline_node::runtime::clock::monotonic;
 use strandline_replica::partition::Partition;
+use strandline_types::sync::Mutex;
 use strandline_types::{LeaderEpoch, MonotonicMs, Offset};
 use strandline_wire::ErrorCode;
 use tokio::sync::Notify;

@@ -27,13 +27,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use strandline_coordinator::GroupMemory;
 use strandline_coordinator::share::{DeliveryConfig, SessionKey, ShareKey, ShareSessions};
 use strandline_metadata::config::keys;
 use strandline_node::limits::fair_slots::KeyedSlots;
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_replica::partition::Partition;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, SharedLogWindow, TopicIdPartition};
 use strandline_wire::ErrorCode;
 use tokio_util::sync::CancellationToken;

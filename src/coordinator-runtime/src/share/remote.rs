@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-use parking_lot::Mutex;
 use strandline_coordinator::share::{
     ShareCommand, ShareKey, ShareSnapshot, StateCommand, StateResult,
 };
 use strandline_replica::BrokerConnections;
 use strandline_types::BrokerId;
+use strandline_types::sync::Mutex;
 use strandline_wire::share::TopicData;
 use strandline_wire::share_state::{
     DeleteState, InitializeState, LeaderReadState, LogEpoch, ReadSummary, StateRequest,

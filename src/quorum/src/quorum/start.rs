@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use openraft::{Config, SnapshotPolicy};
-use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
+use strandline_types::sync::Mutex;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::RecoveryCommand;
@@ -14,6 +13,7 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
 use strandline_tiering::ownership::Purpose;
+use strandline_types::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

@@ -18,7 +18,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::Mutex;
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier, tiering_epoch};
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, RemoteLogImage};
@@ -27,6 +26,7 @@ use strandline_node::runtime::clock::monotonic;
 use strandline_node::tasks::Incomplete;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::partition::Partition;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use self::staging::StagedInputs;

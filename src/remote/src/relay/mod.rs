@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_metadata::config::{BrokerConfig, RELAY_KEY, TopicConfig, keys};
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
@@ -33,6 +32,7 @@ use strandline_node::Node;
 use strandline_node::limits::memory::Budget;
 use strandline_replica::BrokerConnections;
 use strandline_replica::relayed::RelayedBodies;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, is_internal_topic};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;

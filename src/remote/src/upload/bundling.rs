@@ -7,7 +7,6 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{BrokerConfig, keys, storage_class};
 use strandline_metadata::controller::{TierAction, TierRequest, leads_tier};
@@ -15,6 +14,7 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::SubmitError;
 use strandline_replica::partition::Partition;
 use strandline_tiering::bundle::{BUNDLE_BYTES, BundleGroup, BundleRules};
+use strandline_types::sync::Mutex;
 use strandline_types::{RemoteLogSegmentMetadata, TimestampMs, TopicIdPartition};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;

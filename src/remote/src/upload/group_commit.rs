@@ -1,6 +1,6 @@
 //! Lets one command commit all items that have arrived during the previous command.
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 pub(crate) struct GroupCommit<T> {
     waiting: Mutex<Vec<T>>,

@@ -6,7 +6,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use rand::RngExt;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
@@ -20,6 +19,7 @@ use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::{Partition, PartitionManager};
 use strandline_replica::retention::retention_is_due;
 use strandline_tiering::machine::{Step, is_urgent};
+use strandline_types::sync::Mutex;
 use strandline_types::{MonotonicMs, TopicPartition};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;

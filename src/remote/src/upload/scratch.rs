@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use strandline_replica::partition::PartitionManager;
+use strandline_types::sync::Mutex;
 use tokio::runtime::Handle;
 
 /// A caller that waits for file I/O looks at the state of the directory this often.

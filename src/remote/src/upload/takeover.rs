@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use strandline_log::LogError;
 use strandline_metadata::Eviction;
 use strandline_metadata::controller::{Refusal, RemoteLogCut, TierAction, tier_command};
@@ -19,6 +18,7 @@ use strandline_quorum::SubmitError;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager};
 use strandline_replica::{RemoteState, RemoteStateError};
 use strandline_tiering::machine::Takeover;
+use strandline_types::sync::Mutex;
 use strandline_types::{
     BrokerId, LeaderEpoch, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
 };

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use strandline_log::{Cleaner, CleaningPlan, LogError, PartitionLog, plan_cleaning_below};
 use strandline_node::runtime::clock::now_ms;
+use strandline_types::sync::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

@@ -25,7 +25,6 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::future::join_all;
-use parking_lot::Mutex;
 use strandline_log::{
     Cleaner, CleaningPlan, CompactionRules, LogConfig, plan_cleaning, plan_cleaning_below,
     plan_removal,
@@ -34,6 +33,7 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::Command;
+use strandline_types::sync::Mutex;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs};
 use tokio_util::sync::CancellationToken;
 

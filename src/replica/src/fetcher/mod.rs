@@ -33,9 +33,9 @@ mod truncation;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use strandline_metadata::ClusterImage;
 use strandline_types::BrokerId;
+use strandline_types::sync::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

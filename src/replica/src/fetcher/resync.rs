@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::{Decodable, Encodable};
-use parking_lot::Mutex;
 use strandline_replication::fetch::{Mismatch, TruncationPoint};
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, Offset};
 use strandline_wire::ApiKey;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

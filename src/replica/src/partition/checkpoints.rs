@@ -11,8 +11,8 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions};
+use strandline_types::sync::Mutex;
 use strandline_types::{Offset, TopicPartition};
 
 use super::handle::Partition;

@@ -7,9 +7,9 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_log::DeleteHorizons;
 use strandline_types::Offset;
+use strandline_types::sync::Mutex;
 
 use super::handle::Partition;
 

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use strandline_types::sync::{Condvar, Mutex, MutexGuard};
 
 /// A slow commit does not make the next one wait longer than this.
 const MAX_LINGER: Duration = Duration::from_millis(1);

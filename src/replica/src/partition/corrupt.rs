@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, Offset, TopicPartition};
 
 use super::Partition;

@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_replication::machine::{Flush, FlushResult};
+use strandline_types::sync::Mutex;
 
 use super::commit_queue::{CommitQueue, ExpectedGroup};
 use super::handle::Partition;

@@ -9,8 +9,8 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_types::Offset;
+use strandline_types::sync::Mutex;
 use strandline_wire::batch::split_batches;
 
 /// After this time a replica gets in sync with its gaps. The log cleaner closes them later.

@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
 use strandline_coordinator::Producer;
 use strandline_log::{AppendError, AppendInfo, EpochCheckpoint, LogError, LogView};
 use strandline_metadata::config::TopicConfig;
 use strandline_replication::end_is_known;
 use strandline_replication::fetch::LogRange;
+use strandline_types::sync::{Mutex, RwLock};
 use strandline_types::{
     BrokerEpoch, BrokerId, EpochStart, LeaderEpoch, MonotonicMs, Offset, TopicId, TopicIdPartition,
     TopicPartition,

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use rustix::io::Errno;
 use strandline_log::{DiskSpace, LogDir, LogError};
 use strandline_types::TopicPartition;
+use strandline_types::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::corrupt::CorruptSegments;

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_metadata::CommandExtension;
 use strandline_node::Node;
 use strandline_node::tasks::Task;
 use strandline_quorum::SubmitError;
 use strandline_types::TopicPartition;
+use strandline_types::sync::Mutex;
 use strandline_wire::ErrorCode;
 use tokio::sync::Notify;
 

@@ -1,7 +1,7 @@
 //! Jobs that shared work has left behind because their log directory hangs (ADR 85).
 
 use futures::future::join_all;
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::task::JoinHandle;
 
 /// Each job has a key, which names the things that it occupies. The owner starts no other job on

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use parking_lot::Mutex;
 use strandline_metadata::PartitionImage;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
 
 /// The last leader epoch and the end offset of a log.

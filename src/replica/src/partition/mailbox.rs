@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::append_group::AppendGroup;

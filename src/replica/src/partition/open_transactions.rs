@@ -7,10 +7,10 @@
 
 use std::collections::HashMap;
 
-use parking_lot::Mutex;
 use strandline_coordinator::{Producer, ProducerMarker};
 use strandline_log::ProducerState;
 use strandline_node::runtime::clock::monotonic;
+use strandline_types::sync::Mutex;
 use strandline_types::{MonotonicMs, Offset};
 use strandline_wire::batch::{BatchHeader, TransactionResult};
 

@@ -10,9 +10,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use strandline_log::DiskSpace;
 use strandline_types::TopicPartition;
+use strandline_types::sync::Mutex;
 
 #[derive(Debug, Default)]
 pub(super) struct OtherDisks {

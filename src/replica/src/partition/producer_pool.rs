@@ -17,12 +17,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use strandline_log::PartitionLog;
 use strandline_metadata::config::{BrokerConfig, keys};
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_node::runtime::clock::monotonic;
 use strandline_types::Offset;
+use strandline_types::sync::Mutex;
 
 use super::table::PartitionManager;
 

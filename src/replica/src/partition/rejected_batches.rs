@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, split_batches};
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use parking_lot::Mutex;
 use strandline_log::{LogDir, LogError, Relocation};
 use strandline_types::TopicPartition;
+use strandline_types::sync::Mutex;
 use strandline_wire::ErrorCode;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use tokio::sync::oneshot;
 
 use super::deadlines::Deadlines;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 use strandline_metadata::config::keys;
 use strandline_metadata::config::{BrokerConfig, TopicConfig};
 use strandline_metadata::{ClusterImage, PartitionImage};
 use strandline_node::limits::throttle::Throttle;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, TopicIdPartition, TopicPartition};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use parking_lot::{Condvar, Mutex};
 use strandline_types::TopicId;
+use strandline_types::sync::{Condvar, Mutex};
 
 /// Numbers of threads.
 #[derive(Clone, Copy)]

@@ -208,7 +208,7 @@ mod tests {
     fn a_log_directory_that_hangs_delays_no_removal_in_another() {
         let (release, released) = std::sync::mpsc::channel::<()>();
         let (report, removed) = std::sync::mpsc::channel();
-        let released = Arc::new(parking_lot::Mutex::new(released));
+        let released = Arc::new(strandline_types::sync::Mutex::new(released));
         let unlinker = Unlinker::start_with(2, move |job: Job, _: &AtomicBool| {
             if job.path == Path::new("hung") {
                 released.lock().recv().unwrap_err();

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use strandline_log::LogConfig;
 use strandline_replication::machine::{Event, Rejection};
 use strandline_types::LeaderEpoch;
+use strandline_types::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::handle::Partition;

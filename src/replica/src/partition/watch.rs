@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_types::{BrokerEpoch, BrokerId, MonotonicMs};
 use tokio::sync::Notify;
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use memmap2::{MmapMut, MmapOptions};
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 /// Smaller buffers come from the allocator, because a process may have only 65 530 mappings.
 const MIN_MAPPED_BYTES: usize = 64 << 10;

@@ -20,8 +20,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use strandline_types::RemoteLogSegmentId;
+use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;

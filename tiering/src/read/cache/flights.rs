@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 use futures::future::{BoxFuture, Shared, WeakShared};
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 use super::FetchError;
 

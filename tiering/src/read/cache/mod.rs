@@ -27,7 +27,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use moka::future::Cache;
 use moka::policy::EvictionPolicy;
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_types::{ObjectKind, RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use thiserror::Error;
 use tokio::runtime::Handle;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 use super::ChunkKey;
 

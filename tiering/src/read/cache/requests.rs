@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use tokio::sync::{mpsc, oneshot};
 

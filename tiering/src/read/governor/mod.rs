@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use pace::Pace;
-use parking_lot::Mutex;
+use strandline_types::sync::Mutex;
 
 /// The timer cannot wait for less. The bytes still count, so later ones wait longer.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);

@@ -14,8 +14,8 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use strandline_metadata::RemoteLogImage;
+use strandline_types::sync::Mutex;
 use strandline_types::{EpochStart, Offset, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::Instant;

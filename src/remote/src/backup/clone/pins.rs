@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
+use strandline_types::sync::Mutex;
 
 use crate::Recovery;
 use crate::backup::peer::Request;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use parking_lot::Mutex;
 use strandline_log::LogView;
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::{Run, Tail, TailRewrite};
+use strandline_types::sync::Mutex;
 use strandline_types::{LeaderEpoch, Offset, TopicIdPartition};
 use tokio::task::block_in_place;
 
