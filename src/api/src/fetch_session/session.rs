@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use strandline_replica::partition::{Interest, Partition, Watch};
-use strandline_types::sync::Mutex;
 use strandline_wire::fetch::{FetchPartition, FetchRequest};
 use strandline_wire::produce::TopicKey;
 

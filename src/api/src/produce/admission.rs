@@ -13,7 +13,7 @@
 //! | | leadership | `NOT_LEADER_OR_FOLLOWER` | |
 //! | | the topic's rules for records | an error that is final | `validation.rs` |
 //! | | `min.insync.replicas` | `NOT_ENOUGH_REPLICAS` | |
-//! | | the first write after a restore | `NOT_ENOUGH_REPLICAS` | `Recovery::before_produce` |
+//! | | the first write after a restore | `NOT_ENOUGH_REPLICAS` | `Recovery::admit_produce` |
 //! | | the disk's reserve | `KAFKA_STORAGE_ERROR` | |
 //! | `Partition::admit` | a place in the mailbox | the connection waits | `replica`'s `partition/admission.rs` |
 //! | | the mirror check | `POLICY_VIOLATION`, until a promotion | the same |
@@ -203,9 +203,9 @@ async fn check_capacity(
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
     if let Some(recovery) = &call.services.recovery
-        && let Err(message) = recovery.before_produce().await
+        && let Err(error) = recovery.admit_produce().await
     {
-        return Err((ErrorCode::NotEnoughReplicas, message));
+        return Err((ErrorCode::NotEnoughReplicas, error.to_string()));
     }
     if !partition.try_take_space(bytes) {
         let message = partition.no_space_message().to_owned();

@@ -12,6 +12,11 @@
 //! | `states`, `remote` | commands to a share coordinator on this broker or on another |
 //! | `machine`, `cleanup` | the coordinator on the common runtime; its periodic work |
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "a released signature has the standard lock's guard"
+)]
+
 mod cleanup;
 mod dead_letters;
 mod last_attempts;

@@ -4,6 +4,11 @@
 //! replaced. Such a round counts only while tiered storage is enabled. Otherwise a later round
 //! would remove a tombstone and leave its value.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "a released signature has the standard lock's guard"
+)]
+
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 

@@ -9,6 +9,11 @@
 //! chunks that are read repeatedly. Loading, checking and decoding run on the threads that the
 //! cache was given.
 
+#![expect(
+    clippy::disallowed_types,
+    reason = "a released signature has the standard lock's guard"
+)]
+
 mod buffer;
 mod disk;
 mod download;

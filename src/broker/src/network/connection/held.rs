@@ -125,7 +125,7 @@ mod tests {
         };
         let open = CancellationToken::new();
         let (result, written) = tokio::join!(begin_in_order(steps, begin, queue, &open), writing);
-        let appended = appended.into_inner().unwrap();
+        let appended = appended.into_inner();
         let mut due = 0;
         let is_timely = appended
             .iter()
