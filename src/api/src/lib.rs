@@ -22,7 +22,6 @@ pub mod forwarding;
 mod groups;
 mod internal_topics;
 mod list_offsets;
-mod local_slice;
 mod log_dirs;
 mod look_up;
 mod message;

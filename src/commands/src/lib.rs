@@ -226,6 +226,9 @@ enum TierCommand {
     },
 }
 
+/// Tokio's default. All log directories share these threads, which start on demand. With Kafka's
+/// `num.io.threads=8`, the calls that wait for one hung disk could take them all.
+const MIN_BLOCKING_THREADS: usize = 512;
 /// How long the process waits for running blocking calls when everything else has stopped.
 const THREADS_TO_END: Duration = Duration::from_secs(2);
 
@@ -268,7 +271,9 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     match threads {
         Ok(threads) => {
             threads.network.map(|n| builder.worker_threads(n));
-            threads.io.map(|n| builder.max_blocking_threads(n));
+            threads
+                .io
+                .map(|n| builder.max_blocking_threads(n.max(MIN_BLOCKING_THREADS)));
         }
         Err(message) => return failed(&message),
     }

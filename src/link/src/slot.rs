@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use strandline_metadata::link::Mirror;
 use strandline_node::config::reserve_bytes;
-use strandline_replica::partition::{AppendReply, Partition, read_batches};
+use strandline_replica::partition::{AppendReply, Partition};
 use strandline_types::{LeaderEpoch, Offset, TimestampMs};
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use tokio::sync::oneshot;
@@ -162,11 +162,13 @@ impl Links {
                 break;
             }
             let bytes = if end > view.local_log_start_offset {
-                match view
-                    .slice(end - 1, 1, end)
+                match partition
+                    .slice(&view, end - 1, 1, end)
+                    .await
                     .map_err(|error| error.to_string())?
                 {
-                    Some(slice) => read_batches(slice)
+                    Some(slice) => partition
+                        .read_batches(slice)
                         .await
                         .map_err(|error| error.to_string())?,
                     None => break,

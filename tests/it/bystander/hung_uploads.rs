@@ -1,6 +1,7 @@
-//! Uploads from a healthy log directory, beside a directory whose flushes hang.
+//! Uploads and restore points of a healthy log directory, beside a directory whose flushes hang.
 
 use kafka_protocol::messages as m;
+use strandline_client::Connection;
 use strandline_tests::flush_shim::HungFlushes;
 use strandline_tests::{
     Fault, S3Server, TestBroker, TestCluster, eventually, produce_of, with_flush_shim,
@@ -9,6 +10,7 @@ use strandline_wire::ApiKey;
 use strandline_wire::special_timestamp::EARLIEST_LOCAL;
 
 use crate::cluster::three_brokers::set_configs;
+use crate::recovery::{ON_REQUEST, next_point, take_point};
 use crate::{TIERED, produce, read_all};
 
 /// All partitions share one upload slot, and no segment is bundled.
@@ -30,6 +32,25 @@ async fn wait_until_sealed_segments_are_remote(cluster: &TestCluster, topic: &st
         (start >= 40).then_some(())
     })
     .await;
+}
+
+async fn wait_until_hung(cluster: &TestCluster) {
+    eventually("the directory counts as hung", || async {
+        let metrics = cluster.http_get(1, "/metrics").await;
+        let mut lines = metrics.lines();
+        lines
+            .any(|line| line.starts_with("strandline_log_dir_hung") && line.ends_with(" 1"))
+            .then_some(())
+    })
+    .await;
+}
+
+/// The replica of the topic `hung` waits for its disk in the roll that this batch causes.
+async fn roll(connection: &mut Connection) {
+    let request = produce_of("hung", 19_900)
+        .with_acks(-1)
+        .with_timeout_ms(3_600_000);
+    let _: m::ProduceResponse = connection.call(ApiKey::Produce, 9, &request).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,23 +81,9 @@ async fn a_replica_on_a_hung_disk_keeps_no_upload_slot() {
         assert!(!hung.join("t-0").exists());
 
         let hang = HungFlushes::in_this_process(std::slice::from_ref(hung));
-        // The replica waits for its disk in the roll that this batch causes.
-        let request = produce_of("hung", 19_900)
-            .with_acks(-1)
-            .with_timeout_ms(3_600_000);
-        let roll = async {
-            let _: m::ProduceResponse =
-                connection.call(ApiKey::Produce, 9, &request).await.unwrap();
-        };
+        let roll = roll(&mut connection);
         let bystander = async {
-            eventually("the directory counts as hung", || async {
-                let metrics = cluster.http_get(1, "/metrics").await;
-                let mut lines = metrics.lines();
-                lines
-                    .any(|line| line.starts_with("strandline_log_dir_hung") && line.ends_with(" 1"))
-                    .then_some(())
-            })
-            .await;
+            wait_until_hung(&cluster).await;
             drop(slow_store);
             let values = produce(&mut client, "t", RECORDS, RECORD_BYTES).await;
             wait_until_sealed_segments_are_remote(&cluster, "t").await;
@@ -88,6 +95,37 @@ async fn a_replica_on_a_hung_disk_keeps_no_upload_slot() {
         wait_until_sealed_segments_are_remote(&cluster, "hung").await;
         assert_eq!(read_all(&mut client, "t", 0).await, values);
         assert!(read_all(&mut client, "hung", 0).await.starts_with(&early));
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_point_names_a_leader_on_a_hung_disk_instead_of_waiting_for_it() {
+    with_flush_shim(Box::pin(async {
+        let s3 = S3Server::start().await;
+        let endpoint = s3.endpoint();
+        let properties = [&PROPERTIES[..], &[ON_REQUEST]].concat();
+        let properties = TestBroker::s3_properties(&endpoint, &properties);
+        let mut cluster = TestCluster::start_with_disks(1, &properties).await;
+        let mut connection = cluster.connection(1).await;
+        cluster.create_on("hung", &[1]).await;
+        set_configs(&mut connection, 2, "hung", &TIERED).await;
+        produce(&mut cluster.client(1).await, "hung", RECORDS, RECORD_BYTES).await;
+        let dirs = ["a", "b"].map(|name| cluster.path(1).join(name));
+        let hung = dirs.iter().find(|dir| dir.join("hung-0").exists()).unwrap();
+
+        let hang = HungFlushes::in_this_process(std::slice::from_ref(hung));
+        let operator = async {
+            wait_until_hung(&cluster).await;
+            assert_eq!(next_point(&cluster).await["complete"], false);
+            let status = cluster.http_get(1, "/cluster/status").await;
+            assert!(status.contains("directory of hung-0 hangs"), "{status}");
+            drop(hang);
+        };
+        tokio::join!(roll(&mut connection), operator);
+
+        take_point(&cluster.http_address(1)).await;
         cluster.stop_all().await;
     }))
     .await;

@@ -11,7 +11,6 @@ use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 use super::response_budget::ResponseBudget;
 use crate::Call;
-use crate::local_slice::local_slice;
 
 /// Adds the local records of each partition to its response.
 pub(super) async fn read_local(
@@ -80,7 +79,9 @@ async fn read_one(
     reader: &Reader,
     budget: &mut ResponseBudget<'_>,
 ) -> Result<Option<LocalRecords>, ReadError> {
-    let Some(slice) = local_slice(partition, view, offset, max_bytes, reader.limit(view)).await?
+    let Some(slice) = partition
+        .slice(view, offset, max_bytes, reader.limit(view))
+        .await?
     else {
         return Ok(None);
     };

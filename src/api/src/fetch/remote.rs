@@ -23,7 +23,6 @@ use super::aborted::{Aborted, aborted_locally, aborted_remotely};
 use super::reader::Reader;
 use super::reading::Reading;
 use super::response_budget::ResponseBudget;
-use crate::local_slice::local_slice;
 use crate::{CONSOLE_CLIENT_ID, Call};
 use strandline_remote::Tier;
 
@@ -266,7 +265,10 @@ async fn behind_gap(
     if at <= offset || at < view.local_log_start_offset {
         return None;
     }
-    match local_slice(partition, &view, at, max_bytes, reader.limit(&view)).await {
+    match partition
+        .slice(&view, at, max_bytes, reader.limit(&view))
+        .await
+    {
         Ok(Some(slice)) => {
             let bytes = partition.read_batches(slice.clone()).await.ok()?;
             let aborted = aborted_locally(partition, &view, slice, bytes.len(), at)

@@ -20,7 +20,6 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches};
 
 use crate::Call;
 use crate::fetch::RemoteReads;
-use crate::local_slice::local_slice;
 use strandline_remote::Tier;
 
 /// The size of a remote read. The number of records in it is not known beforehand.
@@ -107,12 +106,12 @@ async fn read_local(
     request: &ReadRequest,
 ) -> Result<Option<Read>, ReadError> {
     let Range { start, end } = request.offsets;
-    let Some(mut slice) = local_slice(partition, view, start, request.max_bytes, end).await? else {
+    let Some(mut slice) = partition.slice(view, start, request.max_bytes, end).await? else {
         return Ok(Some(without_batches(start..end)));
     };
     let last_wanted = start.saturating_add(request.max_records - 1);
     if last_wanted < end
-        && let Some(last) = local_slice(partition, view, last_wanted, 1, end).await?
+        && let Some(last) = partition.slice(view, last_wanted, 1, end).await?
         && Arc::ptr_eq(&last.segment, &slice.segment)
     {
         slice.length = slice

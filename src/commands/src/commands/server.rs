@@ -13,7 +13,7 @@ use crate::stop_signal::StopSignal;
 pub struct Threads {
     /// `num.network.threads`: they read requests and answer them.
     pub network: Option<usize>,
-    /// `num.io.threads`: these threads read bytes that are not in the page cache.
+    /// `num.io.threads`: the limit of the blocking pool, if it is above the default.
     pub io: Option<usize>,
 }
 

@@ -2,7 +2,6 @@
 
 use strandline_log::{LogError, ReadError};
 use strandline_node::runtime::clock::now;
-use strandline_replica::partition::read_batches;
 use strandline_replica::partition::{Interest, Partition, Watch};
 use strandline_types::Now;
 use strandline_wire::batch::{
@@ -57,15 +56,16 @@ pub(super) async fn replay<M: Machine>(
     let view = partition.view();
     let mut offset = view.local_log_start_offset;
     while offset < view.high_watermark {
-        let slice = view
-            .slice(offset, READ_BYTES, view.high_watermark)
+        let slice = partition
+            .slice(&view, offset, READ_BYTES, view.high_watermark)
+            .await
             .inspect_err(|error| {
                 if let ReadError::Log(error) = error {
                     partition.report(error);
                 }
             })?;
         let Some(slice) = slice else { break };
-        let read = read_batches(slice).await;
+        let read = partition.read_batches(slice).await;
         let bytes = read.inspect_err(|error| {
             partition.report(error);
         })?;

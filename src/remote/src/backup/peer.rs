@@ -7,7 +7,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 use strandline_log::LogView;
 use strandline_node::Node;
-use strandline_replica::partition::{PartitionManager, read_batches};
+use strandline_replica::partition::PartitionManager;
 use strandline_replica::peer::PeerRequest;
 use strandline_tiering::restore_point::{PauseReport, Rewrites, Tail};
 use strandline_types::{BrokerId, Offset, RemoteLogSegmentId, TopicIdPartition};
@@ -163,7 +163,9 @@ async fn read_replica(
     let reading = async {
         let mut view = LogView::clone(&view);
         view.local_log_start_offset = view.segments.first()?.base_offset;
-        let read = read_batches(view.slice(offset, READ_BYTES, view.high_watermark).ok()??).await;
+        let view = Arc::new(view);
+        let slice = partition.slice(&view, offset, READ_BYTES, view.high_watermark);
+        let read = partition.read_batches(slice.await.ok()??).await;
         read.map_err(|error| partition.report(&error)).ok()
     };
     Ok(Response::Batches(reading.await.unwrap_or_default().into()))

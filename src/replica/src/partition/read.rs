@@ -4,11 +4,11 @@
 //! cache are left to the kernel to send (ADR 44).
 
 use std::io;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use strandline_log::{LogError, LogSlice};
-use strandline_types::BufferPool;
+use strandline_log::{LogError, LogSlice, LogView, ReadError, without_disk_wait};
+use strandline_types::{BufferPool, Offset};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchError, HeaderError, split_batches, verify_crc};
 use thiserror::Error;
@@ -45,6 +45,24 @@ impl Partition {
             path: self.topic_partition.to_string().into(),
             source: io::Error::other(abandoned),
         })
+    }
+
+    /// As [`LogView::slice`], with [`Partition::on_read_thread`] for an index or a batch header
+    /// outside the page cache.
+    #[doc(hidden)]
+    pub async fn slice(
+        &self,
+        view: &Arc<LogView>,
+        offset: Offset,
+        max_bytes: usize,
+        limit_offset: Offset,
+    ) -> Result<Option<LogSlice>, ReadError> {
+        if let Some(found) = without_disk_wait(|| view.slice(offset, max_bytes, limit_offset)) {
+            return found;
+        }
+        let view = view.clone();
+        let lookup = move || view.slice(offset, max_bytes, limit_offset);
+        self.on_read_thread(lookup).await?
     }
 
     /// As [`read_batches`], with [`Partition::on_read_thread`] for bytes outside the page cache.

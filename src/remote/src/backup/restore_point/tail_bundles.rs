@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use strandline_log::LogView;
+use strandline_log::{LogView, without_disk_wait};
 use strandline_replica::partition::{has_gaps, read_batches};
 use strandline_tiering::restore_point::{Run, Tail, TailBundleId};
 use strandline_tiering::upload::PART_BYTES;
@@ -37,18 +37,22 @@ pub(super) async fn read_front(
     offsets: Range<Offset>,
     max_bytes: u64,
 ) -> Result<(Bytes, Offset), RecoveryError> {
-    let batches = match view.slice(
-        offsets.start,
-        max_bytes.min(READ_BYTES) as usize,
-        offsets.end,
-    )? {
+    let Range { start, end } = offsets;
+    let max_bytes = max_bytes.min(READ_BYTES) as usize;
+    let slice = if let Some(found) = without_disk_wait(|| view.slice(start, max_bytes, end)) {
+        found
+    } else {
+        let view = view.clone();
+        tokio::task::spawn_blocking(move || view.slice(start, max_bytes, end)).await?
+    };
+    let batches = match slice? {
         Some(slice) => read_batches(slice).await?,
         None => Bytes::new(),
     };
     // Reads from the page cache never yield.
     tokio::task::yield_now().await;
     let last = split_batches(&batches).map_while(Result::ok).last();
-    let next = last.map_or(offsets.end, |(_, header)| header.end_offset());
+    let next = last.map_or(end, |(_, header)| header.end_offset());
     Ok((batches, next))
 }
 

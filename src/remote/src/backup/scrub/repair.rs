@@ -9,6 +9,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::storage_class;
 use strandline_tiering::manifest::{page_objects, rebuild_in};
@@ -19,6 +20,7 @@ use strandline_types::{ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetada
 use super::Step;
 use super::inspection::{Finding, Target, batch_check, stream};
 use crate::backup::peer::{CALL_TIMEOUT, Request};
+use crate::hung_disk::unless_hung;
 use crate::upload::replica::leader_of;
 use crate::{RecoveryError, Scratch, ScratchUse, recheck};
 
@@ -164,7 +166,9 @@ impl Step<'_> {
         let key = ObjectKey::parse(&object.key);
         let class = key.and_then(|key| storage_class_of(&self.image, key.partition.topic_id));
         let uploader = self.recovery.tier.uploader.with_storage_class(class);
-        Ok(Box::pin(uploader.upload_file(object, &scratch.path, Box::new(batch_check()))).await?)
+        let upload = Box::pin(uploader.upload_file(object, &scratch.path, Box::new(batch_check())));
+        let upload = upload.map(Ok);
+        Ok(unless_hung(&self.recovery.partitions, scratch.log_dir(), upload).await??)
     }
 
     pub(super) async fn overwrite(
