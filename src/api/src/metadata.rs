@@ -2,7 +2,8 @@
 //!
 //! While the quorum continues without this broker, because its metadata log hangs, the image is
 //! stale (ADR 85). A response then names this broker as no leader, and `Metadata` lists only the
-//! other brokers, so that the client sends its next request to one of those.
+//! other brokers, so that the client sends its next request to one of those. The response names no
+//! controller, which makes an admin client ask again.
 
 use std::collections::BTreeSet;
 
@@ -63,11 +64,7 @@ pub async fn metadata(call: &Call, request: m::MetadataRequest) -> m::MetadataRe
     let mut controller = m::BrokerId(call.services.node.controller_for_clients());
     if is_stale(call) {
         brokers.retain(|broker| broker.node_id.0 != call.services.node.id());
-        if brokers.iter().all(|broker| broker.node_id != controller) {
-            controller = brokers
-                .first()
-                .map_or(m::BrokerId(-1), |broker| broker.node_id);
-        }
+        controller = m::BrokerId(-1);
     }
     m::MetadataResponse::default()
         .with_brokers(brokers)

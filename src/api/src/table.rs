@@ -127,7 +127,7 @@ const BOOTSTRAP_REQUESTS: u64 = 8;
 macro_rules! routing {
     ($handler:path, $served:expr) => {
         Handler::Message(|call, body| {
-            if call.services.node.quorum.is_left_behind() && call.peer.sent() > $served {
+            if call.services.node.quorum.is_left_behind() && call.peer.sent().max(1) > $served {
                 let reason =
                     "this broker's metadata are out of date, because its metadata log hangs";
                 return Ok(

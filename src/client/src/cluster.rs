@@ -294,6 +294,17 @@ impl Cluster {
             }
             response => response?,
         };
+        self.note_nodes(&response);
+        if response.controller_id.0 >= 0 || response.brokers.is_empty() {
+            return Ok(response);
+        }
+        // A broker whose metadata are stale names no controller, and lists only the other brokers.
+        let response = self.call_any("metadata", &request).await?;
+        self.note_nodes(&response);
+        Ok(response)
+    }
+
+    fn note_nodes(&self, response: &m::MetadataResponse) {
         let nodes = response.brokers.iter().map(|broker| {
             let node = Node {
                 id: broker.node_id.0,
@@ -304,7 +315,6 @@ impl Cluster {
             (node.id, node)
         });
         self.state.lock().nodes = nodes.collect();
-        Ok(response)
     }
 
     /// The brokers of the last metadata.

@@ -87,7 +87,7 @@ async fn a_client_that_knows_only_a_broker_with_a_hung_metadata_log_finds_the_le
             .unwrap();
         let listed = stale.brokers.iter().map(|broker| broker.node_id.0);
         assert!(listed.eq((1..=3).filter(|listed| *listed != id)));
-        assert_ne!(stale.controller_id.0, id);
+        assert_eq!(stale.controller_id.0, -1);
         assert_eq!(stale.topics[0].partitions[0].leader_id.0, -1);
         assert_eq!(
             stale.topics[1].error_code,
@@ -107,6 +107,8 @@ async fn a_client_that_knows_only_a_broker_with_a_hung_metadata_log_finds_the_le
 
         let client = Cluster::new(&cluster.address(id), ClientOptions::default());
         let names = names.map(str::to_owned);
+        let first = client.metadata(Some(&names)).await.unwrap();
+        assert_eq!(first.brokers.len(), 3, "a tool must not miss the broker");
         eventually("the client finds the new leaders", || async {
             let topics = client.metadata(Some(&names)).await.unwrap().topics;
             let partitions = topics.iter().flat_map(|topic| &topic.partitions);

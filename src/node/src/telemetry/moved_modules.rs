@@ -91,6 +91,19 @@ const MOVED: &[(&str, &str)] = &[
     ("tiering::cache", "tiering::read::cache"),
 ];
 
+/// Modules of release 0.1.3 that still exist, and modules that have some of their lines now.
+const SHRUNK: &[(&str, &str)] = &[
+    ("replica::partition::owned", "replica::partition::append"),
+    (
+        "replica::partition::removal",
+        "replica::partition::unlinker",
+    ),
+    (
+        "replica::partition::unsaved",
+        "replica::partition::unlinker",
+    ),
+];
+
 /// The rest of `name`, if it is `module` or lies inside it.
 fn rest_inside<'n>(name: &'n str, module: &str) -> Option<&'n str> {
     name.strip_prefix(module)
@@ -110,7 +123,7 @@ fn moved_to(name: &str) -> Option<String> {
 /// The present places of a module of 0.1.3 and of its parts. None of them lies inside another.
 fn places_of(name: &str) -> Vec<String> {
     let mut places = vec![moved_to(name).unwrap_or_else(|| name.to_owned())];
-    for (former, place) in MOVED {
+    for (former, place) in MOVED.iter().chain(SHRUNK) {
         let place = format!("strandline_{place}");
         if rest_inside(&format!("strandline_{former}"), name).is_some()
             && places
@@ -242,7 +255,7 @@ mod tests {
     fn every_present_place_is_a_module() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let released = RENAMED.iter().chain(SPLIT).flat_map(|(_, places)| *places);
-        for module in released.chain(MOVED.iter().map(|(former, _)| former)) {
+        for module in released.chain(MOVED.iter().chain(SHRUNK).map(|(_, place)| place)) {
             let name = format!("strandline_{module}");
             let place = moved_to(&name)
                 .unwrap_or(name)

@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use super::ChunkKey;
 use super::buffer::Buffer;
+use super::disk_threads::DiskThreads;
 use super::space::{FileSystemSpace, share_file_system};
 
 const MAGIC: &[u8; 8] = b"STRCHNK1";
@@ -58,6 +59,7 @@ pub struct DiskCache {
     limit_bytes: u64,
     index: Mutex<Index>,
     writes: Arc<Semaphore>,
+    threads: DiskThreads,
     /// The reserve of the log directories on the same file system.
     reserved_bytes: AtomicU64,
     measure: fn(&Path) -> io::Result<FileSystemSpace>,
@@ -148,6 +150,7 @@ impl DiskCache {
             limit_bytes,
             index: Mutex::new(index),
             writes: Arc::new(Semaphore::new(WRITING_BYTES)),
+            threads: DiskThreads::default(),
             reserved_bytes: AtomicU64::new(0),
             measure: FileSystemSpace::of,
             resizing: Mutex::new(()),
@@ -227,14 +230,14 @@ impl DiskCache {
             return None;
         }
         let cache = self.clone();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = self.threads.read(move || {
             let found = read_chunk(&cache.path(key), skipped_bytes, wanted_crc);
             if found.is_none() {
                 cache.forget(key);
             }
             found
         });
-        read.await.ok().flatten()
+        read.await.flatten()
     }
 
     /// Whether a chunk is missing that fits without taking the place of another.
@@ -264,7 +267,7 @@ impl DiskCache {
             return;
         };
         let cache = self.clone();
-        threads.spawn_blocking(move || {
+        self.threads.write(threads, move || {
             let _permit = permit;
             cache.store(key, &bytes);
         });

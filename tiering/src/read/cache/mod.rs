@@ -16,6 +16,7 @@
 
 mod buffer;
 mod disk;
+mod disk_threads;
 mod download;
 mod flights;
 mod loading;

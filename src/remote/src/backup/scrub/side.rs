@@ -2,6 +2,7 @@
 //! which may lie in later segments; without a marker, the side object is not written.
 
 use bytes::Bytes;
+use futures::FutureExt;
 use strandline_log::{AbortedTransaction, ProducerState};
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
@@ -19,6 +20,7 @@ use super::Step;
 use super::copies::BatchSource;
 use super::inspection::{Target, stream};
 use super::report::{Fault, FaultKind};
+use crate::hung_disk::unless_hung;
 use crate::upload::copying::scratch_files;
 use crate::upload::replica::leader_of;
 use crate::{BatchCheck, Claimed, Compacted, RecoveryError, Scratch, state_at};
@@ -246,7 +248,8 @@ impl Step<'_> {
         });
         let uploader = &tier.uploader;
         let building = uploader.side_sections(uploaded, &files, Box::new(check), topic);
-        Ok(building.await?)
+        let partitions = &self.recovery.partitions;
+        Ok(unless_hung(partitions, scratch.log_dir(), building.map(Ok)).await??)
     }
 
     /// No recorded checksum covers a marker, so only the leader and the remote segments are read.
