@@ -78,21 +78,29 @@ impl PooledFile {
 
     /// The open file.
     pub fn get(&self) -> io::Result<Arc<File>> {
-        let mut slot = self.slot.file.lock();
         self.slot.was_used.store(true, Ordering::Relaxed);
-        if let Some(file) = &*slot {
+        if let Some(file) = &*self.slot.file.lock() {
             return Ok(file.clone());
         }
         allow_disk_wait()?;
+        // The open can hang, so the lock stays free for threads that must not wait for a disk.
+        let opened = self.open();
+        let mut slot = self.slot.file.lock();
+        if let Some(file) = &*slot {
+            return Ok(file.clone());
+        }
+        let file = slot.insert(Arc::new(opened?)).clone();
+        drop(slot);
+        note_open(&self.slot);
+        Ok(file)
+    }
+
+    fn open(&self) -> io::Result<File> {
         let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         let metadata = file.metadata()?;
         if FileId::of(&metadata) != self.id || metadata.dev() != self.device {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let file = Arc::new(file);
-        *slot = Some(file.clone());
-        drop(slot);
-        note_open(&self.slot);
         Ok(file)
     }
 

@@ -7,6 +7,9 @@ use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
 use crate::machine::FollowerPoll;
 
+/// A live fetcher sends a request, or connects again, at least this often.
+const MAX_POLL_INTERVAL_MS: i64 = 5000;
+
 /// A replica as the metadata describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
@@ -53,7 +56,7 @@ struct Follower {
     leader_end_at_fetch: Offset,
     /// Never `None` for a member of the ISR.
     last_caught_up: Option<MonotonicMs>,
-    /// The follower's fetch session had this partition when the leader last looked.
+    /// The follower was fetching this partition when the leader last looked.
     is_polling: bool,
 }
 
@@ -259,13 +262,15 @@ impl LeaderState {
             self.follower_waits(poll.follower, poll.broker_epoch, log_end_offset, poll.at);
         }
         for (id, follower) in &mut self.followers {
-            let is_polling = polls
+            let poll = polls
                 .iter()
-                .any(|poll| poll.follower == *id && poll.broker_epoch == follower.broker_epoch);
-            if follower.is_polling && !is_polling && follower.end_offset >= log_end_offset {
+                .filter(|poll| poll.follower == *id && poll.broker_epoch == follower.broker_epoch)
+                .map(|poll| poll.at)
+                .max();
+            if follower.is_polling && poll.is_none() && follower.end_offset >= log_end_offset {
                 follower.last_caught_up = Some(now);
             }
-            follower.is_polling = is_polling;
+            follower.is_polling = poll.is_some_and(|at| now.ms_since(at) <= MAX_POLL_INTERVAL_MS);
         }
     }
 

@@ -150,10 +150,12 @@ fn read_cached(slice: LogSlice) -> Result<Bytes, impl FnOnce() -> Result<Bytes, 
     let (length, position) = (slice.length, slice.position);
     let mut buffer = BUFFERS.take(length);
     // `WouldBlock`: not in the page cache. Anything else shows again in the blocking read.
-    let cached = slice
-        .segment
-        .read_at_cached(&mut buffer.as_mut()[..length], position)
-        .unwrap_or_default();
+    let read = || {
+        slice
+            .segment
+            .read_at_cached(&mut buffer.as_mut()[..length], position)
+    };
+    let cached = without_disk_wait(read).and_then(Result::ok).unwrap_or(0);
     if cached >= length {
         return Ok(buffer.freeze(length));
     }

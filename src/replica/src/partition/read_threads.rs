@@ -3,7 +3,8 @@
 //!
 //! A disk whose flushes hang may still serve reads. So a read is abandoned only if the directory
 //! hangs and the read itself is overdue. Until such a read ends, later ones fail at once, which
-//! bounds the queue and releases the memory of their responses.
+//! bounds the queue. An abandoned read returns its share of the memory for responses, but keeps its
+//! buffer until the disk responds.
 
 use std::io;
 use std::sync::{Arc, Weak};

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use strandline_log::{LogDir, LogError, Relocation};
 use strandline_types::TopicPartition;
@@ -23,6 +23,8 @@ use super::table::PartitionManager;
 const PIECE_BYTES: u64 = 4 << 20;
 /// If less than this is left, the owner copies the rest, and no append can happen meanwhile.
 const REST_BYTES: u64 = 256 << 10;
+/// The replica copies what was appended during the last piece, and takes no append meanwhile.
+const MAX_LAST_PIECE: Duration = Duration::from_secs(5);
 
 /// A move of one replica.
 #[derive(Debug)]
@@ -253,6 +255,8 @@ async fn relocate(
                 return Err(MoveError::Cancelled);
             }
             let view = partition.view();
+            let began = Instant::now();
+            let end_offset = view.log_end_offset;
             let (back, copied) = blocking(move || {
                 let copied = relocation.copy(&view, PIECE_BYTES)?;
                 Ok((relocation, copied))
@@ -261,7 +265,10 @@ async fn relocate(
             relocation = back;
             manager.move_throttle.spend(copied as usize);
             moving.copied.fetch_add(copied, Ordering::AcqRel);
-            if copied <= REST_BYTES {
+            // The move may have been paused during this piece, while the log has grown.
+            let is_recent =
+                began.elapsed() < MAX_LAST_PIECE || partition.view().log_end_offset == end_offset;
+            if copied <= REST_BYTES && is_recent {
                 break;
             }
         }

@@ -180,6 +180,8 @@ fn an_idle_leader_has_two_timers_in_each_lag_time() {
 #[test]
 fn a_silent_follower_leaves_the_isr_of_an_idle_leader_after_the_lag_time() {
     assert_eq!(idle_leader(|now| Some(now.min(100_000))).1, Some(130_001));
+    let session_expires = |now: i64| (now < 110_000).then_some(now.min(90_000));
+    assert_eq!(idle_leader(session_expires).1, Some(120_001));
 }
 
 #[test]
