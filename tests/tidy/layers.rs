@@ -96,7 +96,11 @@ fn is_for_tests(item: &Item) -> bool {
 /// Collects the first names of paths that begin at the crate's root, which lies `depth` modules above.
 fn paths_from_root(tokens: TokenStream, depth: usize, found: &mut BTreeSet<String>) {
     let trees: Vec<TokenTree> = tokens.into_iter().collect();
-    let is = |at: usize, word: &str| trees.get(at).is_some_and(|t| t.to_string() == word);
+    let is = |at: usize, word: &str| {
+        trees
+            .get(at)
+            .is_some_and(|t| !matches!(t, TokenTree::Group(_)) && t.to_string() == word)
+    };
     let colons = |at: usize| is(at, ":") && is(at + 1, ":");
     let mut at = 0;
     let mut supers = 0;
@@ -220,9 +224,11 @@ fn the_core_uses_no_module_beside_it() {
 
 #[test]
 fn each_layer_uses_only_those_below() {
+    let mut all = production();
     for (package, layers) in LAYERS {
-        let mut files = production();
-        files.retain(|file| file.package == *package);
+        let files: Vec<_> = all
+            .extract_if(.., |file| file.package == *package)
+            .collect();
         let arrows = arrows(&files);
         let found: BTreeSet<&str> = arrows.keys().copied().collect();
         let listed: BTreeSet<&str> = layers.iter().copied().collect();

@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_does_not_answer_and_missing_credentials_name_where_to_look() {
+    fn a_store_that_does_not_respond_and_missing_credentials_name_where_to_look() {
         for (text, names) in [
             (
                 "Generic S3 error: Error performing PUT http://127.0.0.1:1/b/p in 582ms, after 3 retries - HTTP error: error \

@@ -83,7 +83,7 @@ impl WatchedPool {
         if refused != self.seen.0 {
             self.seen = (refused, now);
         } else if now.duration_since(self.seen.1) >= RECENT {
-            self.memory.note_old_refusals(refused);
+            self.memory.note_old_rejections(refused);
         }
         if refused == self.reported || self.window.admit(now).is_none() {
             return;

@@ -90,7 +90,7 @@ impl GroupMemory {
         self.ledger().largest_user()
     }
 
-    /// Whether a request was rejected beyond those of [`Self::note_old_refusals`].
+    /// Whether a request was rejected beyond those of [`Self::note_old_rejections`].
     #[doc(hidden)]
     pub fn has_refused_recently(&self) -> bool {
         self.refused() > self.refused_long_ago.load(Ordering::Relaxed)
@@ -98,7 +98,7 @@ impl GroupMemory {
 
     /// The caller has a clock, and says that the first `count` rejections are no longer recent.
     #[doc(hidden)]
-    pub fn note_old_refusals(&self, count: usize) {
+    pub fn note_old_rejections(&self, count: usize) {
         self.refused_long_ago.store(count, Ordering::Relaxed);
     }
 

@@ -156,7 +156,11 @@ async fn an_idle_replica_is_checked_only_at_its_deadline() {
     let mut node = Node::new();
     node.apply(create(1)).await;
     let partition = node.get().unwrap();
-    node.append("first").await;
+    let append = async || {
+        let reply = partition.append(batch(), Acks::All).await.unwrap();
+        assert!(reply.await.unwrap().results[0].is_ok());
+    };
+    append().await;
     let shards = &node.manager.shards;
     let check_after = |ms| {
         let mut now = now();
@@ -181,7 +185,7 @@ async fn an_idle_replica_is_checked_only_at_its_deadline() {
     assert!(shards.take_due(&check_after(segment_ms / 2)).is_empty());
     assert_eq!(node.manager.changes(), changes);
 
-    node.append("second").await;
+    append().await;
     shards.begin_check(check_after(0)).await;
     assert_eq!(settle().await.segments.len(), 1);
     assert!(node.manager.changes() > changes);
