@@ -101,7 +101,7 @@ async fn a_replica_on_a_hung_disk_keeps_no_upload_slot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_point_names_a_leader_on_a_hung_disk_instead_of_waiting_for_it() {
+async fn a_restore_point_is_incomplete_while_a_leader_waits_for_a_hung_disk() {
     with_flush_shim(Box::pin(async {
         let s3 = S3Server::start().await;
         let endpoint = s3.endpoint();
@@ -119,8 +119,8 @@ async fn a_restore_point_names_a_leader_on_a_hung_disk_instead_of_waiting_for_it
         let operator = async {
             wait_until_hung(&cluster).await;
             assert_eq!(next_point(&cluster).await["complete"], false);
-            let status = cluster.http_get(1, "/cluster/status").await;
-            assert!(status.contains("directory of hung-0 hangs"), "{status}");
+            let list = cluster.http_get(1, "/tier/restore-points").await;
+            assert!(list.contains("unavailable, such as hung-0"), "{list}");
             drop(hang);
         };
         tokio::join!(roll(&mut connection), operator);
