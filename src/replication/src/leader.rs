@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMs, Offset};
 
-use crate::machine::FollowerPoll;
+use crate::machine::{FollowerFetch, FollowerPoll};
 
 /// A live fetcher sends a request, or connects again, at least this often.
 const MAX_POLL_INTERVAL_MS: i64 = 5000;
@@ -58,6 +58,8 @@ struct Follower {
     last_caught_up: Option<MonotonicMs>,
     /// The follower was fetching this partition when the leader last looked.
     is_polling: bool,
+    /// When the follower left the ISR, unless it has fetched since.
+    removed_at: Option<MonotonicMs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -156,6 +158,11 @@ impl LeaderState {
         if leadership.partition_epoch > self.leadership.partition_epoch {
             self.in_flight = None;
         }
+        for (id, follower) in &mut self.followers {
+            if self.leadership.isr.contains(id) && !leadership.isr.contains(id) {
+                follower.removed_at = Some(now);
+            }
+        }
         self.leadership = leadership;
         self.keep_followers(now);
     }
@@ -174,6 +181,7 @@ impl LeaderState {
                 leader_end_at_fetch: Offset::MAX,
                 last_caught_up: None,
                 is_polling: false,
+                removed_at: None,
             });
             if in_sync {
                 // A member of the ISR has the full time from the moment it became one.
@@ -226,8 +234,25 @@ impl LeaderState {
         follower.last_fetch = Some(now);
         follower.leader_end_at_fetch = log_end_offset;
         follower.is_polling = true;
+        follower.removed_at = None;
         self.advance();
         self.high_watermark
+    }
+
+    /// Whether an in-sync follower has reported this fetch offset before, so that the fetch can
+    /// only postpone a deadline.
+    pub(crate) fn is_repeated(&self, fetch: &FollowerFetch) -> bool {
+        let is_same = |follower: &Follower| {
+            follower.broker_epoch == fetch.broker_epoch && follower.end_offset == fetch.fetch_offset
+        };
+        self.leadership.isr.contains(&fetch.follower)
+            && self.followers.get(&fetch.follower).is_some_and(is_same)
+    }
+
+    /// Whether every replica is in the committed ISR.
+    #[doc(hidden)]
+    pub fn is_fully_replicated(&self) -> bool {
+        self.leadership.isr.len() >= self.leadership.replicas.len()
     }
 
     /// Records that a follower has fetched at `at` without a change of its fetch offset.
@@ -242,6 +267,7 @@ impl LeaderState {
             && broker_epoch == follower.broker_epoch
         {
             follower.last_fetch = follower.last_fetch.max(Some(at));
+            follower.removed_at.take_if(|removed_at| *removed_at < at);
             if follower.end_offset >= log_end_offset {
                 follower.last_caught_up = follower.last_caught_up.max(Some(at));
             }
@@ -347,7 +373,8 @@ impl LeaderState {
     /// Whether replica `id` may join the ISR: the metadata knows its incarnation, it may lead, and
     /// it has every committed record and every record from before this leader (KIP-841, KIP-903).
     /// Its log start offset must not be lower than the leader's, or its election would bring
-    /// deleted records back.
+    /// deleted records back. It must have fetched since it left the ISR, because a silent follower
+    /// of an idle partition has every record too.
     fn may_join(&self, id: BrokerId) -> bool {
         let Some(replica) = self.leadership.replicas.iter().find(|r| r.id == id) else {
             return false;
@@ -356,6 +383,7 @@ impl LeaderState {
             return false;
         };
         replica.is_eligible
+            && follower.removed_at.is_none()
             && follower.broker_epoch == replica.broker_epoch
             && follower.end_offset >= self.high_watermark
             && follower.end_offset >= self.epoch_start_offset

@@ -144,6 +144,24 @@ fn a_replica_leaves_when_it_has_not_caught_up_for_the_allowed_time() {
 }
 
 #[test]
+fn a_silent_replica_of_an_idle_partition_returns_only_after_a_fetch() {
+    let mut state = leader(&[1, 2, 3], 1);
+    state.local_reached(10);
+    fetch(&mut state, 2, 10, 0);
+    fetch(&mut state, 3, 10, 0);
+    assert_eq!(requested_isr(&mut state, LAG + 1), Some(vec![1]));
+    state.update(leadership(8, &[1], 3), at(LAG + 2));
+    state.follower_waits(BrokerId(2), BrokerEpoch(200), 10, at(1));
+    assert_eq!(requested_isr(&mut state, LAG + 3), None);
+    state.follower_waits(BrokerId(2), BrokerEpoch(200), 10, at(LAG + 4));
+    assert_eq!(requested_isr(&mut state, LAG + 4), Some(vec![1, 2]));
+    state.update(leadership(9, &[1, 2], 3), at(LAG + 5));
+    assert_eq!(requested_isr(&mut state, LAG + 5), None);
+    fetch(&mut state, 3, 10, LAG + 6);
+    assert_eq!(requested_isr(&mut state, LAG + 6), Some(vec![1, 2, 3]));
+}
+
+#[test]
 fn a_replica_that_joins_has_the_full_time_from_then_on() {
     let mut state = leader(&[1], 1);
     state.local_reached(10);

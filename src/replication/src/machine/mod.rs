@@ -124,6 +124,11 @@ impl<W> ReplicaMachine<W> {
             .then_some(leader.log_start_offset)
     }
 
+    /// Whether this fetch moves no offset and advances no deadline.
+    pub fn is_repeated(&self, fetch: &FollowerFetch) -> bool {
+        self.leader().is_some_and(|state| state.is_repeated(fetch))
+    }
+
     /// Keeps only the deletions whose clients still wait.
     pub fn retain_deletions(&mut self, still_waits: impl Fn(&W) -> bool) {
         self.purgatory
