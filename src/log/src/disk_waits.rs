@@ -42,8 +42,10 @@ pub fn read_exact_at(file: &File, buffer: &mut [u8], position: u64) -> io::Resul
     if cfg!(target_os = "linux") && MODE.get() != Mode::MayWait {
         match strandline_platform::read_cached(file, buffer, position) {
             Ok(read) if read == buffer.len() => return Ok(()),
-            // Some file systems, such as tmpfs, cannot tell whether a read would wait.
-            Err(error) if error.kind() != io::ErrorKind::WouldBlock => {}
+            // Some file systems cannot tell whether a read would wait. Of these, tmpfs has no disk.
+            Err(error)
+                if error.kind() != io::ErrorKind::WouldBlock
+                    && strandline_platform::is_in_memory(file) => {}
             _ => allow_disk_wait()?,
         }
     }

@@ -8,37 +8,46 @@
 //!
 //! Crash consistency: only files without a name are shortened. A start finds none of them.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::sync::OnceLock;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use strandline_types::sync::Mutex;
+
 const STEP_BYTES: u64 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
-/// Files that wait, each with its descriptor. The space of others is free at once.
+/// Files of one device that wait, each with its descriptor. The space of others is free at once.
 const WAITING: usize = 64;
 
-/// The way to the thread that shortens files; `None` where none could be started.
-static QUEUE: OnceLock<Option<SyncSender<File>>> = OnceLock::new();
+/// By device: the queue of the thread that shortens files, or `None` if no thread could be started.
+/// Each device has its own, so that one that hangs keeps no space of the others.
+static QUEUES: Mutex<BTreeMap<u64, Option<SyncSender<File>>>> = Mutex::new(BTreeMap::new());
 
 /// Closes a file that nobody reads any more, and that was never sent. One that still has a name keeps its bytes.
 pub(crate) fn free(file: File) {
-    let is_large = |m: std::fs::Metadata| m.is_file() && m.nlink() == 0 && m.len() > STEP_BYTES;
-    if !file.metadata().is_ok_and(is_large) {
+    let is_large = |m: &std::fs::Metadata| m.is_file() && m.nlink() == 0 && m.len() > STEP_BYTES;
+    let Some(metadata) = file.metadata().ok().filter(is_large) else {
         return;
-    }
-    let queue = QUEUE.get_or_init(|| {
-        let (queue, files) = sync_channel(WAITING);
-        let thread = std::thread::Builder::new().name("freeing".into());
-        #[expect(clippy::disallowed_methods, reason = "an exit frees them too")]
-        let started = thread.spawn(move || files.iter().for_each(|file| shorten(&file)));
-        started.ok().map(|_| queue)
-    });
+    };
+    let queue = QUEUES
+        .lock()
+        .entry(metadata.dev())
+        .or_insert_with(start)
+        .clone();
     if let Some(queue) = queue {
         // A full queue drops the file.
         let _ = queue.try_send(file);
     }
+}
+
+fn start() -> Option<SyncSender<File>> {
+    let (queue, files) = sync_channel(WAITING);
+    let thread = std::thread::Builder::new().name("freeing".into());
+    #[expect(clippy::disallowed_methods, reason = "an exit frees them too")]
+    let started = thread.spawn(move || files.iter().for_each(|file| shorten(&file)));
+    started.ok().map(|_| queue)
 }
 
 fn shorten(file: &File) {

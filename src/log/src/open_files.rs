@@ -125,6 +125,8 @@ impl PooledFile {
 
 /// Counts an open file, and closes those that were not used for the longest time where there are too many.
 fn note_open(slot: &Arc<Slot>) {
+    // A close can wait for its disk, so files and slots are dropped after the lock.
+    let (mut files, mut slots) = (Vec::new(), Vec::new());
     let mut open = OPEN.lock();
     open.push_back(Arc::downgrade(slot));
     let limit = LIMIT.load(Ordering::Acquire);
@@ -139,15 +141,16 @@ fn note_open(slot: &Arc<Slot>) {
         let Some(slot) = oldest.upgrade() else {
             continue;
         };
-        if slot.stays_open.load(Ordering::Acquire) {
-            continue;
+        if !slot.stays_open.load(Ordering::Acquire) {
+            if slot.was_used.swap(false, Ordering::Relaxed) {
+                open.push_back(oldest);
+            } else {
+                files.extend(slot.file.lock().take());
+            }
         }
-        if slot.was_used.swap(false, Ordering::Relaxed) {
-            open.push_back(oldest);
-        } else {
-            slot.file.lock().take();
-        }
+        slots.push(slot);
     }
+    drop(open);
 }
 
 #[cfg(test)]

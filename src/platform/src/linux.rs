@@ -59,6 +59,13 @@ pub fn read_cached(file: impl AsFd, buffer: &mut [u8], position: u64) -> io::Res
     )?)
 }
 
+/// Whether the file is on tmpfs. Only such files have seals, and unlike `fstatfs`, the call never
+/// waits for a file server.
+#[doc(hidden)]
+pub fn is_in_memory(file: impl AsFd) -> bool {
+    rustix::fs::fcntl_get_seals(file).is_ok()
+}
+
 /// The blocks that the calling thread has requested from disks, read-ahead included.
 #[doc(hidden)]
 pub fn blocks_read_by_thread() -> u64 {

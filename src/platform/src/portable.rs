@@ -90,6 +90,12 @@ pub fn read_cached(_file: impl AsFd, _buffer: &mut [u8], _position: u64) -> io::
     Err(ErrorKind::WouldBlock.into())
 }
 
+/// Always `false`, so every file counts as one on a disk.
+#[doc(hidden)]
+pub fn is_in_memory(_file: impl AsFd) -> bool {
+    false
+}
+
 /// Always 0. No bytes count as cached here, so none can be mistaken for cached ones.
 #[doc(hidden)]
 pub fn blocks_read_by_thread() -> u64 {

@@ -38,6 +38,12 @@ macro_rules! expectations {
             assert!(open_direct_for_writes(&directory.path().join("missing")).is_err());
             assert!(open_file_descriptors().unwrap() >= 3);
             let is_linux = stringify!($path) == "linux";
+            if is_linux {
+                assert!(is_in_memory(tempfile::tempfile_in("/dev/shm").unwrap()));
+                assert!(!is_in_memory(File::open("/proc/self/stat").unwrap()));
+            } else {
+                assert!(!is_in_memory(&file));
+            }
             assert_eq!(
                 process_usage().is_some_and(|u| u.resident_bytes > 0.0),
                 is_linux
