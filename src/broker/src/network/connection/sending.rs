@@ -14,6 +14,7 @@ use strandline_security::WriteHalf;
 use strandline_types::FileRange;
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::end::{End, close};
 use super::writing::{Recipient, make_progress};
@@ -24,6 +25,10 @@ const STAYS_CACHED: Duration = Duration::from_millis(20);
 const TURN_BYTES: usize = 1 << 20;
 /// Bytes of a file that are encrypted at once.
 const TLS_PIECE_BYTES: usize = 128 << 10;
+/// The threads that may read evicted pages at once.
+static WARMING: Semaphore = Semaphore::const_new(32);
+/// A connection that gets no such thread is closed. Its next fetch uses the threads of its own log directory.
+const WARMING_WAIT: Duration = Duration::from_secs(2);
 
 /// Sends the first part of a range, and shortens the range by it. Returns whether others get their turn.
 ///
@@ -105,15 +110,30 @@ fn send(socket: impl AsFd, range: &FileRange, most: usize) -> io::Result<usize> 
     }
 }
 
-/// Brings bytes into the page cache that were there when the answer was made.
+/// Brings bytes back into the page cache that were there when the response was built.
+///
+/// A range does not name its log directory. So the read gets a thread of its own, and a disk that
+/// hangs takes none from a pool that other work needs.
 async fn warm(range: &FileRange, length: usize) -> Result<(), End> {
+    let permit = tokio::time::timeout(WARMING_WAIT, WARMING.acquire()).await;
+    let permit = permit.map_err(|_| lost(&io::ErrorKind::TimedOut.into()))?;
     let range = range.clone();
-    let reading = tokio::task::spawn_blocking(move || {
+    let (reply, result) = oneshot::channel();
+    let read = move || {
         let mut scratch = vec![0; length];
-        rustix::io::pread(&range.file, &mut scratch, range.position).map(drop)
-    });
-    let read = reading.await.map_err(|e| lost(&io::Error::other(e)))?;
-    read.map_err(|e| lost(&e.into()))
+        let _ = reply.send(rustix::io::pread(&range.file, &mut scratch, range.position));
+        drop((scratch, permit));
+    };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the thread only reads, and a stop must not wait for it"
+    )]
+    let started = std::thread::Builder::new()
+        .name("warming".into())
+        .spawn(read);
+    started.map_err(|e| lost(&e))?;
+    let read = result.await.map_err(|e| lost(&io::Error::other(e)))?;
+    read.map(drop).map_err(|e| lost(&e.into()))
 }
 
 fn is_of_the_file(error: &io::Error) -> bool {
@@ -133,6 +153,21 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_does_not_wait_for_the_hung_reads_of_others() {
+        let range = FileRange {
+            file: Arc::new(tempfile::tempfile().unwrap()),
+            position: 0,
+            length: 1,
+            cached_at: std::time::Instant::now(),
+            came_back: Arc::default(),
+        };
+        let hung = WARMING.acquire_many(32).await.unwrap();
+        assert!(matches!(warm(&range, 1).await, Err(End::ByBroker(_))));
+        drop(hung);
+        assert!(warm(&range, 1).await.is_ok());
+    }
 
     #[test]
     fn a_range_is_sent_as_it_is_and_one_that_the_file_does_not_have_is_an_error() {
