@@ -16,9 +16,6 @@ use super::{Balancer, ClusterHealth, FullPool};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A plan fills at most this percentage of a broker's free space.
 const FILLED_PERCENT: u64 = 80;
-/// A report encodes the severity of a problem in its text. This prefix marks a problem that makes
-/// requests of clients fail. Other releases read it, so it must not change.
-const DOES_NOT_SERVE: &str = "does not serve";
 
 #[derive(Encode, Decode)]
 #[cbor(transparent)]
@@ -66,18 +63,23 @@ pub struct BrokerReport {
     /// `None` from release 0.1.3 or older, which also skips this field when it reads a report.
     #[n(7)]
     pub(super) full_pools: Option<Vec<FullPool>>,
+    /// The indexes of the problems that make requests of clients fail. `None` as above.
+    #[n(8)]
+    outages: Option<Vec<u32>>,
 }
 
 impl BrokerReport {
     /// Each problem, with its effect on the cluster's health.
-    pub(super) fn decode_problems(&self) -> impl Iterator<Item = (ClusterHealth, &String)> {
-        self.problems.iter().flatten().map(|problem| {
-            if problem.starts_with(DOES_NOT_SERVE) {
-                (ClusterHealth::Unavailable, problem)
-            } else {
-                (ClusterHealth::Degraded, problem)
-            }
-        })
+    pub(super) fn problems_with_health(&self) -> impl Iterator<Item = (ClusterHealth, &String)> {
+        (0..)
+            .zip(self.problems.iter().flatten())
+            .map(|(index, problem)| {
+                if self.outages.iter().flatten().any(|outage| *outage == index) {
+                    (ClusterHealth::Unavailable, problem)
+                } else {
+                    (ClusterHealth::Degraded, problem)
+                }
+            })
     }
 }
 
@@ -102,7 +104,8 @@ impl Balancer {
         join_all(requests).await.into_iter().collect()
     }
 
-    fn own_problems(&self) -> Vec<String> {
+    /// Also returns the indexes of the outages.
+    fn own_problems(&self) -> (Vec<String>, Vec<u32>) {
         let log_dirs = &self.partitions.log_dirs;
         let corrupt = log_dirs.health.corrupt.all();
         let corrupt = corrupt.keys().next().map(|first| {
@@ -140,14 +143,16 @@ impl Balancer {
         let waiting = waiting.first().map(|(awaited, first)| {
             let awaited: Vec<_> = awaited.iter().map(|id| id.0.to_string()).collect();
             format!(
-                "{DOES_NOT_SERVE} {} partition(s) after a corrupt flush journal; {} waits for its replica(s) on broker(s) {}",
+                "does not serve {} partition(s) after a corrupt flush journal; {} waits for its replica(s) on broker(s) {}",
                 waiting.len(),
                 first.topic_partition,
                 awaited.join(", ")
             )
         });
-        let others = [corrupt, journal, waiting].into_iter().flatten();
-        directories.chain(others).collect()
+        let mut problems: Vec<_> = directories.chain(corrupt).chain(journal).collect();
+        let outages = waiting.iter().map(|_| problems.len() as u32).collect();
+        problems.extend(waiting);
+        (problems, outages)
     }
 
     fn own_full_pools(&self) -> Option<Vec<FullPool>> {
@@ -161,10 +166,12 @@ impl Balancer {
         let replicas = self.partitions.all().into_iter();
         let log_dirs = self.partitions.log_dirs.usable();
         let free_bytes = log_dirs.map(|(_, dir)| dir.space.available_bytes()).max();
+        let (problems, outages) = self.own_problems();
         let mut report = BrokerReport {
             replicas: replicas.map(|p| (p.id(), p.view().local_bytes())).collect(),
             free_bytes: free_bytes.unwrap_or(0),
-            problems: Some(self.own_problems()),
+            problems: Some(problems),
+            outages: Some(outages),
             evictions: self.recovery.as_ref().map(|r| r.tier.eviction.lines()),
             full_pools: self.own_full_pools(),
             ..BrokerReport::default()

@@ -218,7 +218,7 @@ impl ClusterStatus {
                 }
             };
             if let Some(report) = report {
-                for (health, problem) in report.decode_problems() {
+                for (health, problem) in report.problems_with_health() {
                     self.note(health, format!("broker {id} {problem}"));
                 }
                 self.copy_lag_bytes = self.copy_lag_bytes.saturating_add(report.copy_lag_bytes);
