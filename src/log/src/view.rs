@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use strandline_types::Offset;
+use strandline_types::{Offset, TimestampMs, is_expired, newest_record_ms};
 
 use crate::epochs::LeaderEpochs;
 use crate::segment::Segment;
@@ -40,6 +40,34 @@ impl LogView {
     /// Bytes on this disk.
     pub fn local_bytes(&self) -> u64 {
         self.segments.iter().map(|s| s.bytes()).sum()
+    }
+
+    /// Whether two views of one log show the same state.
+    #[doc(hidden)]
+    pub fn is_same(&self, other: &Self) -> bool {
+        let offsets = |view: &Self| {
+            [
+                view.log_start_offset,
+                view.local_log_start_offset,
+                view.log_end_offset,
+                view.high_watermark,
+                view.last_stable_offset,
+                view.flushed_offset,
+            ]
+        };
+        offsets(self) == offsets(other)
+            && self.active_bytes == other.active_bytes
+            && Arc::ptr_eq(&self.segments, &other.segments)
+            && Arc::ptr_eq(&self.epochs, &other.epochs)
+    }
+
+    /// Whether the active segment has records, and `retention_ms` has expired all of them at `at_ms`.
+    #[doc(hidden)]
+    pub fn active_has_expired(&self, retention_ms: i64, at_ms: TimestampMs) -> bool {
+        self.segments.last().is_some_and(|active| {
+            let newest = newest_record_ms(active.max_timestamp_ms(), active.last_append_ms());
+            self.active_bytes > 0 && is_expired(newest, retention_ms, at_ms)
+        })
     }
 
     /// Exclusive end of the segment at `index` in `segments`.

@@ -11,10 +11,11 @@ use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::tasks::{Incomplete, Task};
+use strandline_types::Offset;
 use thiserror::Error;
 
 use super::partition::PartitionManager;
-use crate::partition::{LastVisit, Partition, PartitionError};
+use crate::partition::{OwnedPartition, Partition, PartitionError};
 
 #[allow(deprecated)]
 pub use crate::released::retention;
@@ -30,31 +31,27 @@ enum RetentionError {
     Log(#[from] LogError),
 }
 
-/// The shortest `retention.ms` of this broker's replicas. Several tasks need it every second.
-#[derive(Default)]
+/// The shortest `retention.ms` of this broker's replicas. Several tasks need it every second, so
+/// it is kept until the metadata change.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct ShortestRetention {
-    visit: LastVisit,
     local_ms: Option<u64>,
     tiered_ms: Option<u64>,
 }
 
 impl ShortestRetention {
-    fn of(&mut self, partitions: &PartitionManager, tiered: bool) -> Option<u64> {
-        let changes = partitions.changes();
-        if !self.visit.is_current(changes) {
-            *self = Self::default();
-            for partition in partitions.table().values() {
-                let config = partition.config();
-                if config.cleanup_policy.delete
-                    && let Ok(retention_ms) = u64::try_from(config.retention_ms)
-                {
-                    let shortest = self.entry(config.remote_storage_enable);
-                    *shortest = Some(shortest.map_or(retention_ms, |ms| ms.min(retention_ms)));
-                }
+    fn of(partitions: &PartitionManager) -> Self {
+        let mut all = Self::default();
+        for partition in partitions.table().values() {
+            let config = partition.config();
+            if config.cleanup_policy.delete
+                && let Ok(retention_ms) = u64::try_from(config.retention_ms)
+            {
+                let shortest = all.entry(config.remote_storage_enable);
+                *shortest = Some(shortest.map_or(retention_ms, |ms| ms.min(retention_ms)));
             }
-            self.visit.note(changes);
         }
-        *self.entry(tiered)
+        all
     }
 
     fn entry(&mut self, tiered: bool) -> &mut Option<u64> {
@@ -79,7 +76,11 @@ fn retention_interval(node: &Node, partitions: &PartitionManager, tiered: bool) 
     if configured <= RETENTION_TICK {
         return configured;
     }
-    let shortest_ms = partitions.shortest_retention.lock().of(partitions, tiered);
+    let shortest_ms = *partitions
+        .shortest_retention
+        .lock()
+        .get_or_insert_with(|| ShortestRetention::of(partitions))
+        .entry(tiered);
     let shortest = shortest_ms.map_or(configured, Duration::from_millis);
     configured.min(shortest.max(RETENTION_TICK))
 }
@@ -155,72 +156,94 @@ async fn apply_in_log_dir(
         if partition.is_offline() {
             continue;
         }
-        // Followers and tiered topics remember producers, too. A partition that is gone has nothing
-        // to forget.
-        let image = node.quorum.image();
-        let expiry = partition.run(move |owned| {
-            let now = monotonic();
-            owned.check_for_outage(&image, now);
-            owned.expire_producers(now);
-        });
-        let _ = expiry.await;
-        let image = node.quorum.image();
-        let remote = image.remote_log(partition.id());
-        let tiered = !partition.is_leader()
-            || partition.config().remote_storage_enable
-            || remote.is_some_and(|log| log.readable().next().is_some());
-        if tiered || image.recovery().pauses_retention() {
+        let Some(result) = partition.unless_hung(apply(node, &partition)).await else {
+            failed += 1;
             continue;
-        }
-        // A reassignment may have removed the replica meanwhile.
-        let is_here = || {
-            let name = &partition.topic_partition;
-            let known = partitions.get(&name.topic, name.partition);
-            known.is_some_and(|known| known.key() == partition.key())
         };
-        if let Err(error) = apply_local_retention(&partition).await
-            && is_here()
-        {
-            tracing::error!(partition = %partition.topic_partition, %error, "retention failed");
+        let Err(error) = result else { continue };
+        // A reassignment may have removed the replica meanwhile.
+        let name = &partition.topic_partition;
+        let known = partitions.get(&name.topic, name.partition);
+        if known.is_some_and(|known| known.key() == partition.key()) {
+            tracing::error!(partition = %name, %error, "retention failed");
             failed += 1;
         }
     }
     failed
 }
 
-/// Seals the active segment if all its records have expired, so that it can be deleted.
-async fn roll_if_expired(partition: &Partition) -> Result<(), RetentionError> {
-    let config = partition.config();
-    if !config.cleanup_policy.delete {
+/// Expires the producers and segments of one replica. Takes a disk thread only if files change.
+async fn apply(node: &Node, partition: &Partition) -> Result<(), RetentionError> {
+    let image = node.quorum.image();
+    let expiry = partition.run_in_memory(move |owned| {
+        // Followers and tiered topics remember producers, too.
+        let now = monotonic();
+        owned.check_for_outage(&image, now);
+        owned.forget_silent_producers(now);
+        (
+            owned.has_many_forgotten_producers(),
+            has_expired_records(owned),
+        )
+    });
+    // A partition that is gone has nothing to expire.
+    let (must_roll, has_expired) = expiry.await.unwrap_or_default();
+    if must_roll {
+        let _ = partition
+            .run(OwnedPartition::roll_past_forgotten_producers)
+            .await;
+    }
+    if !has_expired {
         return Ok(());
     }
-    let retention_ms = config.retention_ms;
-    let rolled = partition
-        .run(move |owned| owned.change_log(|log| log.roll_if_expired(retention_ms, now_ms())))
-        .await;
-    rolled?.map(|_| ()).map_err(Into::into)
+    let image = node.quorum.image();
+    let remote = image.remote_log(partition.id());
+    if remote.is_some_and(|log| log.readable().next().is_some())
+        || image.recovery().pauses_retention()
+    {
+        return Ok(());
+    }
+    // The active segment is sealed first, so that it can be deleted.
+    let roll = partition.run(|owned| match limits(owned) {
+        Some((retention_ms, _)) => {
+            owned.change_log(|log| log.roll_if_expired(retention_ms, now_ms()))
+        }
+        None => Ok(false),
+    });
+    roll.await??;
+    let deletion = partition.run(|owned| {
+        let start = new_log_start_offset(owned);
+        start.map_or(Ok(()), |to| owned.change_log(|log| log.retain_from(to)))
+    });
+    Ok(deletion.await??)
 }
 
-/// Deletes whole segments that `retention.*` has expired, of a partition without remote segments.
-async fn apply_local_retention(partition: &Arc<Partition>) -> Result<(), RetentionError> {
-    let config = partition.config();
-    if !config.cleanup_policy.delete {
-        return Ok(());
-    }
-    let (retention_ms, retention_bytes) = (config.retention_ms, config.retention_bytes);
-    roll_if_expired(partition).await?;
-    let applied = partition
-        .run(move |owned| {
-            let start = strandline_log::retention::new_log_start_offset(
-                &owned.log().sealed_ages(),
-                owned.log().active_bytes(),
-                retention_ms,
-                retention_bytes,
-                owned.log().high_watermark(),
-                now_ms(),
-            );
-            start.map_or(Ok(()), |to| owned.change_log(|log| log.retain_from(to)))
-        })
-        .await;
-    applied?.map_err(Into::into)
+/// `retention.ms` and `retention.bytes`, if this task applies them to the replica.
+fn limits(owned: &OwnedPartition) -> Option<(i64, i64)> {
+    let config = owned.handle.config();
+    let applies =
+        owned.handle.is_leader() && config.cleanup_policy.delete && !config.remote_storage_enable;
+    applies.then_some((config.retention_ms, config.retention_bytes))
+}
+
+fn has_expired_records(owned: &OwnedPartition) -> bool {
+    limits(owned).is_some_and(|(retention_ms, _)| {
+        owned
+            .log()
+            .view()
+            .active_has_expired(retention_ms, now_ms())
+            || new_log_start_offset(owned).is_some()
+    })
+}
+
+/// The end of the sealed segments that `retention.*` has expired.
+fn new_log_start_offset(owned: &OwnedPartition) -> Option<Offset> {
+    let (retention_ms, retention_bytes) = limits(owned)?;
+    strandline_log::retention::new_log_start_offset(
+        &owned.log().sealed_ages(),
+        owned.log().active_bytes(),
+        retention_ms,
+        retention_bytes,
+        owned.log().high_watermark(),
+        now_ms(),
+    )
 }

@@ -15,6 +15,7 @@
 
 mod eviction;
 mod explanation;
+mod idle;
 mod observation;
 mod pages;
 mod retention;

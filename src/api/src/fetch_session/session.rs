@@ -10,8 +10,11 @@ use strandline_wire::produce::TopicKey;
 
 /// Bytes of one partition in a session, but for the topic's name, which is there twice.
 pub(super) const SLOT_BYTES: usize = 400;
-/// Between looks at everything. Partitions announce their news, so a look finds nothing unless one was missed.
+/// The shortest time between two visits of all partitions. Partitions announce their changes, so
+/// such a visit finds nothing unless one was missed.
 const LOOK_AT_ALL: Duration = Duration::from_secs(5);
+/// A large session waits this long for each partition, so that its idle cost does not grow with its size.
+const LOOK_AT_ALL_PER_PARTITION: Duration = Duration::from_millis(20);
 
 /// Partitions that a consumer's session looks at in one go. An answer has room for the records of fewer, and the others are
 /// looked at for the next one.
@@ -129,7 +132,8 @@ impl Session {
     /// The partitions to look at now, in their order, from behind one of them if it is given; and whether more are left behind these.
     pub fn visits(&mut self, behind: Option<u64>) -> (Vec<Visit>, bool) {
         let busy = self.watch.take();
-        let is_due = |at: Instant| at.elapsed() >= LOOK_AT_ALL;
+        let interval = LOOK_AT_ALL.max(LOOK_AT_ALL_PER_PARTITION * self.slots.len() as u32);
+        let is_due = |at: Instant| at.elapsed() >= interval;
         let looks_at_all = self.looked_at_all.is_none_or(is_due);
         let numbers: Vec<u32> = if looks_at_all {
             self.looked_at_all = Some(Instant::now());

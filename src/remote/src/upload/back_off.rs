@@ -24,6 +24,10 @@ impl<K: Hash + Eq + Clone> BackOff<K> {
         self.failed.get(key).is_none_or(|(_, at)| *at <= now)
     }
 
+    pub fn contains(&self, key: &K) -> bool {
+        self.failed.contains_key(key)
+    }
+
     /// Whether it failed, and may be tried again.
     pub fn is_waited_for(&self, key: &K, now: MonotonicMs) -> bool {
         self.failed.get(key).is_some_and(|(_, at)| *at <= now)

@@ -15,6 +15,7 @@ use strandline_types::RemoteLogSegmentMetadata;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tracing::Instrument;
 
+use super::idle::Idle;
 use super::passes::RemoteLogManager;
 use crate::error::RemoteLogError;
 use crate::hung_disk::unless_hung;
@@ -66,6 +67,7 @@ impl RemoteLogManager {
             if claim.is_none() && may_upload && partition.is_leader() {
                 claim = self.cleaner.claim(partition);
             }
+            let revision = partition.revision();
             // An action that is not polled keeps its place in the shard's mailbox, for which the observation waits too.
             let mut observing = std::pin::pin!(self.observe(partition, claim.is_none()));
             let seen = loop {
@@ -92,6 +94,10 @@ impl RemoteLogManager {
                 }
             }
             claim = claim.filter(|_| machine.is_uploading() || machine.may_upload());
+            let idle = machine
+                .is_idle()
+                .then(|| Idle::of(partition, revision, &seen, now_ms()));
+            self.note_idle(partition, idle.flatten());
             let obstacle = self.tier.obstacle();
             self.tier
                 .status

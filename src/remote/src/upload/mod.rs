@@ -7,6 +7,7 @@ pub(crate) mod copy_slots;
 pub(crate) mod copying;
 pub(crate) mod executor;
 pub(crate) mod group_commit;
+mod idle;
 pub(crate) mod passes;
 pub(crate) mod replica;
 pub(crate) mod scratch;

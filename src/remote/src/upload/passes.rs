@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::back_off::BackOff;
 use super::bundling::BundleQueue;
 use super::executor::Inbox;
+use super::idle::{Idle, IdleReplicas};
 use crate::Tier;
 use crate::compaction::Rewriting;
 
@@ -58,6 +59,7 @@ struct State {
     lines: LogLimit<(TopicPartition, Step)>,
     /// Of the replicas whose machines are running, by their keys.
     inboxes: HashMap<u64, Inbox>,
+    idle: IdleReplicas,
 }
 
 /// Which partitions a pass works on.
@@ -114,12 +116,20 @@ impl RemoteLogManager {
                 began = monotonic();
             }
             let partitions = if pass == Pass::Urgent && !has_requests {
-                self.changed_since(&checked)
+                self.changed_between(&checked, &self.node.quorum.image())
             } else {
                 self.partitions.all()
             };
             if pass == Pass::All {
-                checked = self.node.quorum.image();
+                let image = self.node.quorum.image();
+                let changed = self.changed_between(&checked, &image);
+                let needs_all = !self.tier.is_owned() || !self.tier.lost_pages().is_empty();
+                let idle = &mut self.state.lock().idle;
+                idle.update(image.clone(), &changed, now_ms());
+                if needs_all {
+                    idle.clear();
+                }
+                checked = image;
             }
             has_requests = self.pass(&mut work, pass, partitions);
             if pass == Pass::All {
@@ -166,9 +176,8 @@ impl RemoteLogManager {
         }
     }
 
-    /// The replicas whose metadata differ from those in `before`.
-    fn changed_since(&self, before: &ClusterImage) -> Vec<Arc<Partition>> {
-        let image = self.node.quorum.image();
+    /// The replicas whose metadata differ between two images.
+    fn changed_between(&self, before: &ClusterImage, image: &ClusterImage) -> Vec<Arc<Partition>> {
         let table = self.partitions.table();
         let topics = image.changed_topics(before);
         let others = image.changed_remote_states(before).filter_map(|id| {
@@ -223,6 +232,12 @@ impl RemoteLogManager {
         }
         for partition in partitions {
             let mut state = self.state.lock();
+            if pass == Pass::All
+                && state.idle.contains(&partition)
+                && !(has_requests && is_requested(&partition))
+            {
+                continue;
+            }
             let now = monotonic();
             let is_due = |step: &Step| {
                 let key = (partition.topic_partition.clone(), *step);
@@ -265,8 +280,22 @@ impl RemoteLogManager {
         Some(due)
     }
 
+    /// A replica whose step has failed is not idle, because that step must run to clear its error.
+    pub(super) fn note_idle(&self, partition: &Partition, idle: Option<Idle>) {
+        let mut state = self.state.lock();
+        let has_failed = |step| {
+            state
+                .back_off
+                .contains(&(partition.topic_partition.clone(), step))
+        };
+        let idle = idle.filter(|_| !Step::ALL.into_iter().any(has_failed));
+        state.idle.note(partition, idle);
+    }
+
     pub(crate) fn close_inbox(&self, partition: &Partition) {
-        self.state.lock().inboxes.remove(&partition.key());
+        let mut state = self.state.lock();
+        state.inboxes.remove(&partition.key());
+        state.idle.note(partition, None);
     }
 
     pub(crate) fn step_ended(
@@ -307,7 +336,7 @@ impl RemoteLogManager {
     fn note_failure(&self, key: (TopicPartition, Step), error: &str) {
         let policy = self.retry_policy(1);
         let now = monotonic();
-        let (delay_ms, unsaid) = {
+        let (delay_ms, suppressed) = {
             let mut state = self.state.lock();
             let mut delay_ms = state.back_off.failed(&key, policy, now);
             let scouted_by = now.plus_ms(SCOUT_MS);
@@ -320,9 +349,9 @@ impl RemoteLogManager {
         };
         self.tier.count_failed_step();
         let (tp, step) = key;
-        if let Some(unsaid) = unsaid {
+        if let Some(suppressed) = suppressed {
             let step = step.name();
-            tracing::warn!(partition = %tp, step, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");
+            tracing::warn!(partition = %tp, step, %error, delay_ms, suppressed, "a tiered storage step failed and is retried");
         }
         self.tier
             .status

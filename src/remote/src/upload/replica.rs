@@ -102,12 +102,8 @@ pub(crate) async fn observe_replica(
     tier: Option<&Tier>,
     partition: &Partition,
 ) -> Option<Observation> {
-    let reading = partition.run(|owned| local_replica(owned));
-    let replica = partitions
-        .log_dirs
-        .unless_hung(partition.log_dir(), reading)
-        .await?
-        .ok()?;
+    let reading = partition.run_in_memory(|owned| local_replica(owned));
+    let replica = partition.unless_hung(reading).await?.ok()?;
     let config = partition.config();
     let mut seen = Observation {
         image: node.quorum.image(),
@@ -156,6 +152,11 @@ impl RemoteLogManager {
         leader_epoch: LeaderEpoch,
         change: LogChange,
     ) -> Result<(), RemoteLogError> {
+        if let LogChange::RollIfExpired { retention_ms } = change
+            && !partition.view().active_has_expired(retention_ms, now_ms())
+        {
+            return Ok(());
+        }
         let image = self.node.quorum.image();
         let remote = image.remote_log(partition.id()).cloned();
         let changed = partition.run(move |owned| match change {

@@ -97,11 +97,6 @@ impl DiskProbes {
                 .observe(probes.flush.in_flight_since(), Instant::now());
             log_change(&dir.path, log_dirs.health.disks.of(index), state);
             states.push(state);
-            if state == DiskState::Hung {
-                for partition in partitions.in_log_dir(index) {
-                    partition.reject_queued_appends();
-                }
-            }
             let health = log_dirs.health.clone();
             let check_space = on_directory(partitions, index, move |dir| {
                 health.check_directory(index, dir);
@@ -115,7 +110,13 @@ impl DiskProbes {
                     .start_after(self.timeout / FLUSHES_PER_TIMEOUT, flush);
             }
         }
-        log_dirs.health.disks.set(states) | self.check_metadata_log()
+        let has_changed = log_dirs.health.disks.set(states);
+        if log_dirs.health.disks.worst() == DiskState::Hung {
+            for partition in partitions.table().values().filter(|p| p.is_on_hung_disk()) {
+                partition.reject_queued_appends();
+            }
+        }
+        has_changed | self.check_metadata_log()
     }
 
     fn check_metadata_log(&mut self) -> bool {

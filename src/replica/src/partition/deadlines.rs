@@ -1,7 +1,8 @@
 //! The time of each replica's next check, so that an idle replica costs nothing until then.
 //!
 //! A check (`housekeeping.rs`) leaves a replica idle, with its next deadline or without one. Any
-//! other message wakes the replica, and makes a check due. So a busy replica has one check a second.
+//! message that may change the replica wakes it, and makes a check due. So a busy replica has one
+//! check a second.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};

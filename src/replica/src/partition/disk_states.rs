@@ -111,8 +111,37 @@ impl LogDirs {
 }
 
 impl Partition {
+    /// The directories for which this replica may wait.
+    fn awaited_dirs(&self) -> [usize; 2] {
+        let own = self.log_dir();
+        [own, self.switching_to.lock().unwrap_or(own)]
+    }
+
+    /// While `switch` runs, the replica counts as being in its own directory and in `target`.
+    pub(super) fn while_switching_to<T>(&self, target: usize, switch: impl FnOnce() -> T) -> T {
+        *self.switching_to.lock() = Some(target);
+        // The target may hang already, and then no state changes that would end the waits.
+        self.health.disks.0.send_modify(|_| {});
+        let result = switch();
+        *self.switching_to.lock() = None;
+        result
+    }
+
+    /// `None` as soon as a directory of this replica hangs. `work` does not begin if one already does.
+    #[doc(hidden)]
+    pub async fn unless_hung<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.health.disks.wait_for(|states| any_hangs(states, &self.awaited_dirs())) => None,
+            result = work => Some(result),
+        }
+    }
+
     pub(crate) fn disk_state(&self) -> DiskState {
-        self.health.disks.of(self.log_dir())
+        let [own, target] = self
+            .awaited_dirs()
+            .map(|log_dir| self.health.disks.of(log_dir));
+        own.max(target)
     }
 
     pub(crate) fn is_on_hung_disk(&self) -> bool {

@@ -10,7 +10,7 @@ use strandline_log::LogView;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::LinkImage;
 use strandline_metadata::recovery::{RecoveryState, RestoreState};
-use strandline_types::{LeaderEpoch, TopicPartition};
+use strandline_types::LeaderEpoch;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, oneshot};
 
 use super::handle::Partition;
@@ -93,15 +93,6 @@ impl PartitionManager {
             )
             .await,
         }
-    }
-
-    /// A leader for which [`Self::leader_logs`] would wait as long as its disk hangs.
-    #[doc(hidden)]
-    pub fn leader_stuck_on_hung_disk(&self) -> Option<TopicPartition> {
-        let hung = (0..self.log_dirs.dirs.len()).filter(|index| self.log_dirs.is_hung(*index));
-        hung.flat_map(|index| self.in_log_dir(index))
-            .find(|p| p.waits_for_disk() && p.role().leader == Some(self.node_id))
-            .map(|partition| partition.topic_partition.clone())
     }
 
     /// The logs that this broker leads, with every append that has passed the gate.

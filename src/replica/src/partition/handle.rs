@@ -1,6 +1,6 @@
 //! The handle by which the rest of the broker uses a partition: its published view, role and state.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -142,7 +142,10 @@ pub struct Partition {
     log_dir: AtomicUsize,
     /// A move to another directory that is in flight.
     pub(super) moving: Mutex<Option<Arc<Move>>>,
+    /// The target of that move, while the replica waits for it to switch directories.
+    pub(super) switching_to: Mutex<Option<usize>>,
     key: u64,
+    revision: AtomicU64,
     /// Locked only to clone or replace the pointer. Each store to an `ArcSwap` would visit every
     /// thread.
     view: RwLock<Arc<LogView>>,
@@ -203,7 +206,9 @@ impl Partition {
             topic_id,
             log_dir: AtomicUsize::new(log_dir),
             moving: Mutex::default(),
+            switching_to: Mutex::default(),
             key,
+            revision: AtomicU64::new(0),
             epoch_checkpoint: OnceLock::new(),
             misses_file: AtomicBool::new(false),
             view: RwLock::new(Arc::new(view)),
@@ -262,6 +267,17 @@ impl Partition {
         self.key
     }
 
+    /// Rises after each change of the view, the role or the configuration. Periodic work reads it
+    /// before it looks at these, and may skip the replica while it stays the same.
+    #[doc(hidden)]
+    pub fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Acquire)
+    }
+
+    fn raise_revision(&self) {
+        self.revision.fetch_add(1, Ordering::AcqRel);
+    }
+
     /// The view of the log that was published last.
     pub fn view(&self) -> Arc<LogView> {
         Arc::clone(&self.view.read())
@@ -283,6 +299,7 @@ impl Partition {
 
     pub(super) fn set_config(&self, config: TopicConfig) {
         self.config.store(Arc::new(config));
+        self.raise_revision();
     }
 
     pub fn role(&self) -> Arc<Role> {
@@ -324,6 +341,7 @@ impl Partition {
             role.enough_in_sync = false;
         }
         self.role.store(Arc::new(role));
+        self.raise_revision();
         // Waiting fetches must check the role again, because most likely another broker leads now.
         self.wake_all();
     }
@@ -478,6 +496,9 @@ impl Partition {
         let now = Arc::new(view);
         // The old view may close files, so it is dropped after the lock is released.
         let before = std::mem::replace(&mut *self.view.write(), now.clone());
+        if !now.is_same(&before) {
+            self.raise_revision();
+        }
         let committed = now.high_watermark > before.high_watermark
             || now.log_start_offset > before.log_start_offset;
         let appended = now.log_end_offset > before.log_end_offset;
@@ -505,6 +526,12 @@ impl Partition {
     /// The followers that fetch this partition and wait for new records.
     pub(super) fn waiting_followers(&self) -> Vec<WaitingFollower> {
         self.watchers.waiting()
+    }
+
+    /// Makes the fetch sessions of followers report their unchanged positions again.
+    pub(super) fn request_fetch_offsets(&self) {
+        self.last_fetches.lock().clear();
+        self.watchers.notify(false, true);
     }
 
     /// Tells the owner a follower's position, unless the owner got the same position a moment ago.

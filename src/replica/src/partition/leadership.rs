@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use strandline_metadata::{ClusterImage, PartitionImage, RemoteLogImage};
 use strandline_replication::machine::{Event, FollowerFetch};
-use strandline_replication::{AlterPartitionRequest, Leadership, Replica};
+use strandline_replication::{AlterPartitionRequest, LeaderState, Leadership, Replica};
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use strandline_wire::ErrorCode;
 use tokio::sync::oneshot;
@@ -92,6 +92,15 @@ impl OwnedPartition {
         match assignment {
             Assignment::Lead(leadership, _) if self.machine.leads_in(leadership.leader_epoch) => {
                 self.step(Event::Lead(leadership));
+                // The machine has ignored the fetches of a replica that it did not know, and waits
+                // for the next fetch of one that has left the ISR.
+                if !self
+                    .machine
+                    .leader()
+                    .is_some_and(LeaderState::is_fully_replicated)
+                {
+                    self.handle.request_fetch_offsets();
+                }
             }
             Assignment::Lead(leadership, remote) => self.take_over(leadership, remote.as_deref()),
             Assignment::Follow {
@@ -144,13 +153,17 @@ impl OwnedPartition {
     }
 
     pub(super) fn replica_fetched(&mut self, fetch: &ReplicaFetch) {
-        self.step(Event::FollowerFetched(FollowerFetch {
+        let fetch = FollowerFetch {
             follower: fetch.replica,
             broker_epoch: fetch.broker_epoch,
             leader_epoch: fetch.leader_epoch,
             fetch_offset: fetch.offset,
             log_start_offset: fetch.log_start_offset,
-        }));
+        };
+        if self.is_idle && !self.machine.is_repeated(&fetch) {
+            self.wake();
+        }
+        self.step(Event::FollowerFetched(fetch));
     }
 
     /// Deletes records below `to`, durably here. The receiver gets a value when every in-sync

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use strandline_log::PartitionLog;
 use strandline_node::runtime::clock::{monotonic, now};
+use strandline_replication::DiskState;
 use strandline_types::{BrokerEpoch, BrokerId, LeaderEpoch};
 use strandline_wire::batch::{BatchBuilder, BatchHeader, RecordToWrite, ValidatedBatch};
 use strandline_wire::compression::Compression;
@@ -192,5 +194,43 @@ async fn an_idle_replica_is_checked_only_at_its_deadline() {
 
     shards.begin_check(check_after(segment_ms + 1)).await;
     assert_eq!(settle().await.segments.len(), 2);
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_change_raises_the_revision() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    let before = partition.revision();
+    partition.run(|_| ()).await.unwrap();
+    assert_eq!(partition.revision(), before);
+
+    let reply = partition.append(batch(), Acks::All).await.unwrap();
+    assert!(reply.await.unwrap().results[0].is_ok());
+    let appended = partition.revision();
+    assert!(appended > before);
+    let roll = partition.run(|owned| owned.change_log(PartitionLog::seal_active));
+    roll.await.unwrap().unwrap();
+    assert!(partition.revision() > appended);
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_switches_to_a_hung_directory_counts_as_hung() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    let target = 1 - partition.log_dir();
+    let mut states = vec![DiskState::Healthy; 2];
+    states[target] = DiskState::Hung;
+    node.manager.log_dirs.health.disks.set(states);
+    let mut waiting = Box::pin(partition.unless_hung(std::future::pending::<()>()));
+    assert_eq!((&mut waiting).now_or_never(), None);
+    partition.while_switching_to(target, || {
+        assert!(partition.is_on_hung_disk());
+        assert_eq!(waiting.now_or_never(), Some(None));
+    });
+    assert!(!partition.is_on_hung_disk());
     node.manager.shutdown().await;
 }

@@ -137,7 +137,10 @@ impl OwnedPartition {
     /// Handles a message. Returns the replica, unless the message has closed it.
     pub(super) fn receive(mut self: Box<Self>, message: Message) -> Option<Box<Self>> {
         let _span = self.span.clone().entered();
-        if !matches!(message, Message::PeriodicCheck(_) | Message::LeaderLog(_)) {
+        if !matches!(
+            message,
+            Message::PeriodicCheck(_) | Message::LeaderLog(_) | Message::ReplicaFetched(_)
+        ) {
             self.wake();
         }
         match message {

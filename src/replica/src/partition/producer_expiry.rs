@@ -14,6 +14,12 @@ use super::owned::OwnedPartition;
 impl OwnedPartition {
     /// Forgets producers that have been silent for too long.
     pub fn expire_producers(&mut self, now: MonotonicMs) {
+        self.forget_silent_producers(now);
+        self.roll_past_forgotten_producers();
+    }
+
+    /// The part of [`Self::expire_producers`] that touches no file.
+    pub(crate) fn forget_silent_producers(&mut self, now: MonotonicMs) {
         if self.handle.mirror().is_some() {
             self.log.expire_producers_after(now, PRODUCER_EXPIRATION_MS);
         } else {
@@ -22,7 +28,11 @@ impl OwnedPartition {
         if self.producer_account.is_crowded() {
             self.log.expire_idle_producers(now);
         }
-        self.roll_past_forgotten_producers();
+    }
+
+    pub(crate) fn has_many_forgotten_producers(&mut self) -> bool {
+        self.settle_producers();
+        self.producer_account.must_roll() && !self.handle.is_offline()
     }
 
     /// Precedes each expiry. A producer that retries in vain writes nothing, but is not idle.
@@ -53,9 +63,8 @@ impl OwnedPartition {
 
     /// A start and an upload load every producer of a segment. The next segment begins with a
     /// snapshot that lacks the forgotten ones.
-    fn roll_past_forgotten_producers(&mut self) {
-        self.settle_producers();
-        if !self.producer_account.must_roll() || self.handle.is_offline() {
+    pub(crate) fn roll_past_forgotten_producers(&mut self) {
+        if !self.has_many_forgotten_producers() {
             return;
         }
         // An empty segment does not roll, and its count must not make other replicas roll.

@@ -70,7 +70,7 @@ impl Partition {
     pub async fn read_batches(&self, slice: LogSlice) -> Result<Bytes, LogError> {
         let bytes = match read_cached(slice.clone()) {
             Ok(bytes) => bytes,
-            Err(read_rest) => self.on_read_thread(read_rest).await??,
+            Err(read) => self.on_read_thread(read).await??,
         };
         verified_batches(&slice, &bytes)
     }
@@ -81,8 +81,8 @@ impl Partition {
 pub async fn read_batches(slice: LogSlice) -> Result<Bytes, LogError> {
     let bytes = match read_cached(slice.clone()) {
         Ok(bytes) => bytes,
-        Err(read_rest) => {
-            let joined = tokio::task::spawn_blocking(read_rest).await;
+        Err(read) => {
+            let joined = tokio::task::spawn_blocking(read).await;
             joined.map_err(|error| LogError::Io {
                 path: slice.segment.log_path.clone(),
                 source: io::Error::other(error),
@@ -144,8 +144,8 @@ fn first_offset(bytes: &[u8]) -> i64 {
         .map_or(-1, |first| i64::from_be_bytes(*first))
 }
 
-/// The bytes of a slice if the page cache has them all, and otherwise the blocking read of the
-/// rest.
+/// The bytes of a slice if the page cache has them all, and otherwise a blocking read. That read
+/// takes its buffer only when it runs, so the reads that queue for a hung disk hold no memory.
 fn read_cached(slice: LogSlice) -> Result<Bytes, impl FnOnce() -> Result<Bytes, LogError> + Send> {
     let (length, position) = (slice.length, slice.position);
     let mut buffer = BUFFERS.take(length);
@@ -161,8 +161,8 @@ fn read_cached(slice: LogSlice) -> Result<Bytes, impl FnOnce() -> Result<Bytes, 
     }
     let segment = slice.segment;
     Err(move || {
-        let rest = &mut buffer.as_mut()[cached..length];
-        let read = segment.read_at(rest, position + cached as u64);
+        let mut buffer = BUFFERS.take(length);
+        let read = segment.read_at(&mut buffer.as_mut()[..length], position);
         read.map_err(|source| LogError::Io {
             path: segment.log_path.clone(),
             source,

@@ -3,8 +3,8 @@
 //!
 //! A disk whose flushes hang may still serve reads. So a read is abandoned only if the directory
 //! hangs and the read itself is overdue. Until such a read ends, later ones fail at once, which
-//! bounds the queue. An abandoned read returns its share of the memory for responses, but keeps its
-//! buffer until the disk responds.
+//! bounds the queue. An abandoned read returns its share of the memory for responses. If it has
+//! begun, it keeps its buffer until the disk responds, so each thread can hold one more buffer.
 
 use std::io;
 use std::sync::{Arc, Weak};

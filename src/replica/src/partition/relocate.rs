@@ -278,7 +278,10 @@ async fn relocate(
         };
         let to = to.clone();
         let moved = partition.run(move |owned| {
-            let moved = owned.relocate(relocation, &to, target, flusher, shard);
+            let handle = owned.handle.clone();
+            let moved = handle.while_switching_to(target, || {
+                owned.relocate(relocation, &to, target, flusher, shard)
+            });
             if let Err(error @ LogError::Unfinished { .. }) = &moved {
                 // The next start may open the copy, which would lack later records.
                 owned.handle.fail_replica(error);

@@ -86,7 +86,7 @@ pub struct PartitionManager {
     pub(super) late_jobs: LateJobs<HashSet<TopicPartition>>,
     /// The last periodic write of all checkpoints that has succeeded.
     pub(crate) last_checkpoints: Mutex<LastVisit>,
-    pub(crate) shortest_retention: Mutex<ShortestRetention>,
+    pub(crate) shortest_retention: Mutex<Option<ShortestRetention>>,
 }
 
 impl PartitionManager {
@@ -311,6 +311,7 @@ impl PartitionManager {
             self.takeovers.lock().insert(partition.key(), partition);
             self.takeover_began.notify_one();
         }
+        *self.shortest_retention.lock() = None;
         self.shards.deadlines.note_change();
         self.applied.send_replace(image.applied_index);
     }

@@ -95,6 +95,12 @@ impl PartitionManager {
         }
     }
 
+    /// `None` if this broker has not kept the log.
+    #[doc(hidden)]
+    pub fn log_dir_of_unsaved(&self, id: TopicIdPartition) -> Option<usize> {
+        Some(self.unsaved.lock().get(&id)?.log_dir)
+    }
+
     /// `None` if this broker has not kept the log. `saved` are the offsets that the bucket has.
     /// Blocks.
     pub fn open_unsaved(

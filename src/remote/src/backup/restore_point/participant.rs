@@ -72,11 +72,6 @@ impl Recovery {
             return Err(RecoveryError::Abandoned);
         }
         session.take();
-        // The pause would last until its deadline, and hold up the appends of healthy directories.
-        if let Some(partition) = self.partitions.leader_stuck_on_hung_disk() {
-            let reason = format!("the log directory of {partition} hangs");
-            return Err(RecoveryError::Unavailable(reason));
-        }
         let began = Instant::now();
         let deadline = tokio::time::Instant::now() + limit.min(MAX_PAUSE);
         let capturing = async {
