@@ -1,6 +1,7 @@
 /* Preloaded into a broker: while the file named by FLUSH_SLOW exists, every flush takes longer, by the milliseconds
  * in that file or else by 300; while the file named by FLUSH_FAILS exists, every flush fails with EIO. A flush hangs
- * while the file named by FLUSH_HANGS has a line with the flushed path, or with a directory above it. */
+ * while the file named by FLUSH_HANGS has a line with the flushed path, or with a directory above it.
+ * The file named by READ_HANGS does the same for `pread`. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,8 +11,8 @@
 #include <string.h>
 #include <unistd.h>
 
-static int hangs(int fd) {
-    const char *list = getenv("FLUSH_HANGS");
+static int hangs(const char *variable, int fd) {
+    const char *list = getenv(variable);
     FILE *file = list ? fopen(list, "re") : NULL;
     if (!file) return 0;
     char link[32], path[PATH_MAX] = "", line[PATH_MAX];
@@ -27,7 +28,7 @@ static int hangs(int fd) {
 }
 
 static int interfere(int fd) {
-    while (hangs(fd)) usleep(20000);
+    while (hangs("FLUSH_HANGS", fd)) usleep(20000);
     const char *slow = getenv("FLUSH_SLOW");
     const char *fails = getenv("FLUSH_FAILS");
     FILE *file = slow ? fopen(slow, "re") : NULL;
@@ -55,3 +56,10 @@ static int interfere(int fd) {
 INTERPOSE(fsync)
 INTERPOSE(fdatasync)
 INTERPOSE(syncfs)
+
+ssize_t pread64(int fd, void *buffer, size_t count, off64_t position) {
+    static ssize_t (*real)(int, void *, size_t, off64_t);
+    if (!real) real = (ssize_t (*)(int, void *, size_t, off64_t))dlsym(RTLD_NEXT, "pread64");
+    while (hangs("READ_HANGS", fd)) usleep(20000);
+    return real(fd, buffer, count, position);
+}

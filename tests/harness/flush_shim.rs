@@ -5,6 +5,7 @@ use std::process::Command;
 use std::{fs, io};
 
 pub(crate) const HANGS: &str = "FLUSH_HANGS";
+pub(crate) const READ_HANGS: &str = "READ_HANGS";
 
 /// Compiles the library into `directory`, and returns its path.
 pub fn build(directory: &Path) -> io::Result<PathBuf> {
@@ -42,6 +43,13 @@ impl HungFlushes {
     pub fn in_this_process(directories: &[PathBuf]) -> Self {
         let list = std::env::var_os(HANGS).expect("the library is preloaded");
         Self::begin(list.into(), directories).unwrap()
+    }
+
+    /// As [`Self::in_this_process`], and the reads that miss the page cache hang too.
+    pub fn with_reads(directories: &[PathBuf]) -> [Self; 2] {
+        let list = std::env::var_os(READ_HANGS).expect("the library is preloaded");
+        let reads = Self::begin(list.into(), directories).unwrap();
+        [reads, Self::in_this_process(directories)]
     }
 }
 

@@ -25,6 +25,7 @@ pub async fn with_flush_shim(body: impl Future<Output = ()>) {
     let variables = [
         ("LD_PRELOAD", flush_shim::build(directory.path()).unwrap()),
         (flush_shim::HANGS, directory.path().join("hangs")),
+        (flush_shim::READ_HANGS, directory.path().join("read-hangs")),
     ];
     run_isolated(
         std::thread::current()

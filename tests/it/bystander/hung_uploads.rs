@@ -3,6 +3,8 @@
 use kafka_protocol::messages as m;
 use strandline_client::Connection;
 use strandline_tests::flush_shim::HungFlushes;
+use strandline_tests::page_cache::evict;
+use strandline_tests::segment_files::wait_until_written;
 use strandline_tests::{
     Fault, S3Server, TestBroker, TestCluster, eventually, produce_of, with_flush_shim,
 };
@@ -126,6 +128,61 @@ async fn a_restore_point_is_incomplete_while_a_leader_waits_for_a_hung_disk() {
         tokio::join!(roll(&mut connection), operator);
 
         take_point(&cluster.http_address(1)).await;
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_that_hang_stop_no_restore_point_and_no_consumer_of_another_disk() {
+    with_flush_shim(Box::pin(async {
+        let s3 = S3Server::start().await;
+        let endpoint = s3.endpoint();
+        // The system's temporary directory may be a tmpfs, whose pages cannot be evicted.
+        let parent = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let [healthy, hung] = ["a", "b"].map(|name| parent.path().join(name));
+        let dirs = format!("{},{}", healthy.display(), hung.display());
+        let properties = [&PROPERTIES[..], &[ON_REQUEST, ("log.dirs", &dirs)]].concat();
+        let properties = TestBroker::s3_properties(&endpoint, &properties);
+        let mut cluster = TestCluster::start(1, &properties).await;
+        take_point(&cluster.http_address(1)).await;
+        let mut connection = cluster.connection(1).await;
+        let mut client = cluster.client(1).await;
+        // A read that must not wait can still find its pages, if the disk is very fast. So each
+        // directory gets several logs.
+        let mut logs = Vec::new();
+        for number in 0..12 {
+            let topic = format!("t{number}");
+            cluster.create_on(&topic, &[1]).await;
+            set_configs(&mut connection, 2, &topic, &TIERED).await;
+            let values = produce(&mut client, &topic, 10, 100).await;
+            let paths = [&hung, &healthy].map(|dir| dir.join(format!("{topic}-0/{:020}.log", 0)));
+            let path = paths.into_iter().find(|path| path.exists()).unwrap();
+            logs.push((topic, path, values));
+        }
+        for (_, path, _) in &logs {
+            wait_until_written(path, 10).await;
+            evict(path).await;
+        }
+
+        let hang = HungFlushes::with_reads(std::slice::from_ref(&hung));
+        wait_until_hung(&cluster).await;
+        assert_eq!(next_point(&cluster).await["complete"], false);
+        let mut client = cluster.client(1).await;
+        let (on_healthy, on_hung): (Vec<_>, Vec<_>) = logs
+            .iter()
+            .partition(|(_, path, _)| path.starts_with(&healthy));
+        assert_eq!(on_healthy.len(), on_hung.len());
+        for (topic, path, values) in on_healthy {
+            evict(path).await;
+            assert_eq!(read_all(&mut client, topic, 0).await, *values);
+        }
+
+        drop(hang);
+        take_point(&cluster.http_address(1)).await;
+        for (topic, _, values) in on_hung {
+            assert_eq!(read_all(&mut client, topic, 0).await, *values);
+        }
         cluster.stop_all().await;
     }))
     .await;

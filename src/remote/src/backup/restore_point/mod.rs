@@ -21,6 +21,7 @@ pub(crate) mod parts;
 mod persistence;
 pub(crate) mod requests;
 pub(crate) mod schedule;
+mod source_log;
 pub(crate) mod stale_runs;
 pub(crate) mod tail_bundles;
 pub(crate) mod tail_upload;

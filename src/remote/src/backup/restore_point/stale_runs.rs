@@ -6,14 +6,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
-use strandline_log::LogView;
 use strandline_replica::partition::LeaderLog;
 use strandline_tiering::restore_point::{Run, Tail, TailRewrite};
 use strandline_types::sync::Mutex;
 use strandline_types::{LeaderEpoch, Offset, TopicIdPartition};
-use tokio::task::block_in_place;
 
-use super::tail_bundles::read_front;
+use super::source_log::SourceLog;
 use super::tail_upload::TailUpload;
 use crate::RecoveryError;
 
@@ -55,7 +53,7 @@ impl TailUpload {
         rewrite: &TailRewrite,
         log: &LeaderLog,
     ) -> Result<bool, RecoveryError> {
-        let tail = &rewrite.tail;
+        let (tail, source) = (&rewrite.tail, SourceLog::of_leader(log));
         if rewrite.is_compacted {
             let last = self.comparisons.0.lock().get(&rewrite.partition).copied();
             let is_old = |run: &Run| self.rewrites.is_old(run.bundle.point);
@@ -65,16 +63,15 @@ impl TailUpload {
                 last.is_none_or(|last| log.partition.cleaned.has_replaced_since(last.began));
             let is_due = tail.runs.iter().any(is_old)
                 && last.is_none_or(|last| self.rewrites.is_old(last.point));
-            let local_bytes =
-                || block_in_place(|| log.view.bytes_of(tail.start_offset..tail.end_offset));
+            let local_bytes = source.bytes_of(tail.start_offset..tail.end_offset);
             if tail.runs.first().is_some_and(is_partly_remote)
-                || has_changed && (is_due || local_bytes()? < tail.bytes() / 2)
+                || has_changed && (is_due || local_bytes.await? < tail.bytes() / 2)
             {
                 return Ok(true);
             }
         }
         for run in &rewrite.moved {
-            if run.base_offset > tail.start_offset && is_stale(run, &log.view).await? {
+            if run.base_offset > tail.start_offset && is_stale(run, source).await? {
                 return Ok(true);
             }
         }
@@ -89,7 +86,7 @@ impl TailUpload {
         let tail = &rewrite.tail;
         let mut earlier = tail.runs.clone();
         earlier.retain(|run| run.bundle.point < self.point);
-        let stale = stale_runs(&earlier, tail.start_offset, &log.view).await?;
+        let stale = stale_runs(&earlier, tail.start_offset, SourceLog::of_leader(log)).await?;
         // The runs that have moved already were not compared.
         let moved = stale.values().last().or(rewrite.moved.first()).copied();
         rewrite.move_stale(&stale.into_keys().collect());
@@ -111,23 +108,23 @@ impl TailUpload {
 pub(super) async fn stale_runs(
     runs: &[Run],
     start_offset: Offset,
-    view: &LogView,
+    log: SourceLog<'_>,
 ) -> Result<BTreeMap<Offset, Run>, RecoveryError> {
     let mut stale = BTreeMap::new();
     for run in runs {
-        if run.base_offset < start_offset || is_stale(run, view).await? {
+        if run.base_offset < start_offset || is_stale(run, log).await? {
             stale.insert(run.base_offset, *run);
         }
     }
     Ok(stale)
 }
 
-async fn is_stale(run: &Run, view: &LogView) -> Result<bool, RecoveryError> {
+async fn is_stale(run: &Run, log: SourceLog<'_>) -> Result<bool, RecoveryError> {
     let mut offset = run.base_offset;
     let mut length = 0;
     let mut crc = 0;
     while offset < run.end_offset {
-        let (batches, next) = read_front(view, offset..run.end_offset, u64::MAX).await?;
+        let (batches, next) = log.read_front(offset..run.end_offset, u64::MAX).await?;
         length += batches.len() as u64;
         crc = crc32c::crc32c_append(crc, &batches);
         offset = next;

@@ -7,19 +7,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Instant;
 
-use bytes::Bytes;
 use minicbor::{Decode, Encode};
-use strandline_log::{LogView, without_disk_wait};
-use strandline_replica::partition::{has_gaps, read_batches};
+use strandline_replica::partition::has_gaps;
 use strandline_tiering::restore_point::{Run, Tail, TailBundleId};
 use strandline_tiering::upload::PART_BYTES;
 use strandline_types::{Offset, TopicIdPartition};
-use strandline_wire::batch::split_batches;
 
+use super::source_log::SourceLog;
 use crate::{RecoveryError, Tier};
 
 pub(super) const BUNDLE_BYTES: u64 = PART_BYTES as u64;
-const READ_BYTES: u64 = 1 << 20;
 const MIN_HALVED_BYTES: u64 = 16 << 10;
 
 #[derive(Clone, Default, Encode, Decode)]
@@ -29,31 +26,6 @@ pub struct Uploaded {
     pub tails: BTreeMap<TopicIdPartition, Tail>,
     #[n(1)]
     pub bundles: BTreeMap<TailBundleId, u64>,
-}
-
-/// The first batches of these offsets, and the offset behind them.
-pub(super) async fn read_front(
-    view: &LogView,
-    offsets: Range<Offset>,
-    max_bytes: u64,
-) -> Result<(Bytes, Offset), RecoveryError> {
-    let Range { start, end } = offsets;
-    let max_bytes = max_bytes.min(READ_BYTES) as usize;
-    let slice = if let Some(found) = without_disk_wait(|| view.slice(start, max_bytes, end)) {
-        found
-    } else {
-        let view = view.clone();
-        tokio::task::spawn_blocking(move || view.slice(start, max_bytes, end)).await?
-    };
-    let batches = match slice? {
-        Some(slice) => read_batches(slice).await?,
-        None => Bytes::new(),
-    };
-    // Reads from the page cache never yield.
-    tokio::task::yield_now().await;
-    let last = split_batches(&batches).map_while(Result::ok).last();
-    let next = last.map_or(end, |(_, header)| header.end_offset());
-    Ok((batches, next))
 }
 
 pub(super) struct TailBundleWriter<'a> {
@@ -100,12 +72,12 @@ impl<'a> TailBundleWriter<'a> {
     pub async fn add_missing(
         &mut self,
         tail: &mut Tail,
-        view: &LogView,
+        log: SourceLog<'_>,
     ) -> Result<bool, RecoveryError> {
         let mut found_gap = false;
         for Range { mut start, end } in tail.missing() {
             while start < end {
-                let (batches, next) = read_front(view, start..end, self.bundle_bytes() / 2).await?;
+                let (batches, next) = log.read_front(start..end, self.bundle_bytes() / 2).await?;
                 found_gap |= batches.is_empty() || has_gaps(&batches, start);
                 self.add_batches(&mut tail.runs, start..next, &batches)
                     .await?;

@@ -15,6 +15,7 @@ use strandline_tiering::restore_point::{
 use strandline_types::TopicIdPartition;
 use tokio::task::block_in_place;
 
+use super::source_log::SourceLog;
 use super::stale_runs::Comparisons;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
 use crate::ownership::require_owned;
@@ -66,7 +67,8 @@ impl TailUpload {
             }
         }
         self.comparisons.retain(|id| logs.contains_key(id));
-        let groups = block_in_place(|| group_new_records(tails, &logs)).into_iter();
+        let plans = plan_tails(tails, &logs).await?;
+        let groups = block_in_place(|| group_new_records(plans)).into_iter();
         let groups = groups.map(|(tails, bytes)| {
             let is_own = tails.len() == 1 && bytes >= OWN_BUNDLE_BYTES;
             (
@@ -178,7 +180,12 @@ impl TailUpload {
         let mut written = Written::default();
         for (id, mut tail) in tails {
             if let Some(log) = logs.get(&id) {
-                let added = if_readable(log, writer.add_missing(&mut tail, &log.view).await)?;
+                let added = if_readable(
+                    log,
+                    writer
+                        .add_missing(&mut tail, SourceLog::of_leader(log))
+                        .await,
+                )?;
                 written
                     .tails
                     .extend(added.map(|has_gaps| (id, tail, has_gaps)));
@@ -208,27 +215,33 @@ async fn is_committed(log: &LeaderLog, deadline: Instant) -> bool {
     true
 }
 
-/// The tails of a group share bundles. Each group comes with its new bytes. Reads files.
-fn group_new_records(tails: Tails, logs: &Logs) -> Vec<(Tails, u64)> {
+/// Measures the new records of each tail, and leaves out the logs that cannot be read.
+async fn plan_tails(tails: Tails, logs: &Logs) -> Result<Vec<TailPlan>, RecoveryError> {
     let mut plans = Vec::new();
     for (partition, tail) in tails {
         let Some(log) = logs.get(&partition) else {
             continue;
         };
-        let missing = tail
-            .missing()
-            .into_iter()
-            .map(|offsets| log.view.bytes_of(offsets));
-        match missing.sum::<Result<u64, ReadError>>() {
-            Ok(missing_bytes) => plans.push(TailPlan {
-                partition,
-                tail,
-                clean: None,
-                missing_bytes,
-            }),
-            Err(error) => report_unreadable(log, &error.into()),
-        }
+        let measuring = async {
+            let mut bytes = 0;
+            for offsets in tail.missing() {
+                bytes += SourceLog::of_leader(log).bytes_of(offsets).await?;
+            }
+            Ok(bytes)
+        };
+        let measured = if_readable(log, measuring.await)?;
+        plans.extend(measured.map(|missing_bytes| TailPlan {
+            partition,
+            tail,
+            clean: None,
+            missing_bytes,
+        }));
     }
+    Ok(plans)
+}
+
+/// The tails of a group share bundles. Each group comes with its new bytes.
+fn group_new_records(mut plans: Vec<TailPlan>) -> Vec<(Tails, u64)> {
     if plans.iter().map(|plan| plan.tail.runs.len()).sum::<usize>() > MAX_RUNS {
         merge_small_runs(&mut plans, BUNDLE_BYTES);
     }

@@ -12,6 +12,7 @@ use strandline_types::{LeaderEpoch, TopicId, TopicIdPartition};
 use tokio::task::block_in_place;
 
 use super::participant::capture;
+use super::source_log::{SourceLog, unless_hung};
 use super::stale_runs::stale_runs;
 use super::tail_bundles::{BUNDLE_BYTES, TailBundleWriter, Uploaded};
 use crate::{Recovery, RecoveryError};
@@ -74,7 +75,14 @@ impl Recovery {
     ) -> Result<Option<Tail>, RecoveryError> {
         let saved = earlier.log_start_offset..earlier.end_offset;
         let broker = self.node.config();
-        let opened = block_in_place(|| self.partitions.open_unsaved(id, saved, image, &broker));
+        let log_dirs = &self.partitions.log_dirs;
+        let Some(log_dir) = self.partitions.log_dir_of_unsaved(id) else {
+            return Ok(None);
+        };
+        // The open may repair files, so it is never abandoned once it has begun.
+        let opening =
+            async { block_in_place(|| self.partitions.open_unsaved(id, saved, image, &broker)) };
+        let opened = unless_hung(log_dirs, log_dir, opening).await?;
         let Some(mut log) = opened.transpose()? else {
             return Ok(None);
         };
@@ -86,17 +94,18 @@ impl Recovery {
         let Some(mut tail) = capture.last_tail(&remote, earlier) else {
             return Ok(None);
         };
+        let source = SourceLog::of_deleted_topic(&view, log_dirs, log_dir);
         let earlier_runs = tail.runs.clone();
-        let has_gaps = writer.add_missing(&mut tail, &view).await?;
+        let has_gaps = writer.add_missing(&mut tail, source).await?;
         let policy =
             |topic: &UnsavedTopic| TopicConfig::resolve(&topic.configs, &broker).cleanup_policy;
         let topic = image.unsaved_topic(id.topic_id);
         // The earlier runs may have values whose tombstones the log cleaner has removed since.
         if has_gaps || topic.is_none_or(|topic| policy(topic).compact) {
-            let stale = stale_runs(&earlier_runs, tail.start_offset, &view).await?;
+            let stale = stale_runs(&earlier_runs, tail.start_offset, source).await?;
             tail.runs
                 .retain(|run| !stale.contains_key(&run.base_offset));
-            writer.add_missing(&mut tail, &view).await?;
+            writer.add_missing(&mut tail, source).await?;
         }
         Ok(Some(tail))
     }
