@@ -8,8 +8,8 @@ use strandline_metadata::controller::{Command, RemoteLogCut, TierAction, tier_co
 use strandline_tiering::collector::LINGER_MS;
 use strandline_tiering::lineage::first_held_offset;
 use strandline_tiering::machine::{
-    Action, Effect, Event, LocalReplica, LogChange, Observation, Outcome, Role, Takeover, Task,
-    take_over,
+    Action, Effect, Event, LocalReplica, LogChange, Observation, Outcome, Role, Step, Takeover,
+    Task, take_over,
 };
 use strandline_tiering::planner::CleaningProgress;
 use strandline_tiering::reconciliation::Election;
@@ -23,6 +23,8 @@ use super::Defect;
 use super::bucket::Object;
 use super::cluster::{Cluster, Replica, broker_id};
 
+const IDLE_MS: i64 = 300_000;
+
 /// An action that has not run, or whose result has not reached the machine.
 #[derive(Debug)]
 pub enum Pending {
@@ -35,6 +37,16 @@ pub enum Late {
     Commit(Box<Command>),
     /// With the time at which the upload began.
     Put(Vec<Object>, i64),
+}
+
+fn needs_store(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::UploadSegment(_)
+            | Action::UploadPage(..)
+            | Action::ReadPage(_)
+            | Action::RebuildPage(_)
+    )
 }
 
 impl Cluster {
@@ -96,9 +108,15 @@ impl Cluster {
         }
         let seen = self.observe(at);
         self.note_retention(at);
+        // A broker would skip this replica.
+        let is_idle = self.replicas[at].machine.is_idle() && seen.is_idle_until(self.now + IDLE_MS);
+        self.count("idle", is_idle);
         for effect in self.replicas[at].machine.handle(event, &seen, self.now) {
             match effect {
                 Effect::Run(task, action) => {
+                    if is_idle && task != Task::Step(Step::Roll) {
+                        self.violate(format!("an idle replica has work: {action:?}"));
+                    }
                     let pending = Pending::Action(task, action, self.now);
                     self.replicas[at].pending.push(pending);
                 }
@@ -123,6 +141,10 @@ impl Cluster {
                 self.leave_behind(at, chosen);
                 Event::Done(task, Err("timed out".into()))
             }
+            Pending::Action(_, ref action, _) if self.store_hangs() && needs_store(action) => {
+                self.count("requests that hang", true);
+                return self.replicas[at].pending.push(chosen);
+            }
             Pending::Action(task, Action::AddToBundle(requests), _) => {
                 return self.brokers[at % 3].jobs.waiting.push((at, task, requests));
             }
@@ -133,6 +155,10 @@ impl Cluster {
         } else {
             self.deliver(at, event);
         }
+    }
+
+    pub fn store_hangs(&self) -> bool {
+        self.store_is_down && self.scenario.store_hangs
     }
 
     /// Every request has a deadline, which the collector's patience exceeds.

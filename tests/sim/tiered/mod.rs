@@ -55,6 +55,8 @@ pub struct Scenario {
     /// Three partitions, with bundles, rewrites, restore points and clones. Otherwise one.
     pub is_mixed: bool,
     pub has_outages: bool,
+    /// In an outage, requests wait for its end or for their deadline. Otherwise they fail at once.
+    pub store_hangs: bool,
     pub loses_pages: bool,
 }
 
@@ -71,6 +73,7 @@ impl Scenario {
             defect: None,
             is_mixed: false,
             has_outages: false,
+            store_hangs: false,
             loses_pages: false,
         }
     }

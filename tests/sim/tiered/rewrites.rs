@@ -184,6 +184,12 @@ impl Cluster {
     fn send(&mut self, at: usize, job: &mut Job) -> Result<(), String> {
         let fails = !self.is_healed && self.mixing.random_range(0..40) == 0;
         let late = match job.requests.pop_front().unwrap() {
+            request @ Request::Put(_, began)
+                if self.store_hangs() && !self.has_timed_out(began) =>
+            {
+                job.requests.push_front(request);
+                return Ok(());
+            }
             Request::Commit(command) if fails => Late::Commit(command),
             Request::Commit(command) => {
                 let result = self.submit(*command).and_then(|answer| match answer {
