@@ -53,7 +53,7 @@ const REPLACED_WORDS: &[(&[&str], &str)] = &[
     (&["attention"], "the name of the job"),
     (&["room"], "space, or capacity"),
     (&["cold"], "remote, or tiered storage"),
-    (&["said"], "reported"),
+    (&["said", "unsaid"], "reported"),
     (&["sweep", "sweeps", "sweeping"], "garbage collection"),
     (&["damaged"], "corrupt"),
     (&["mend", "mended"], "repair"),

@@ -108,8 +108,8 @@ async fn segments_of(
 ) -> Result<Vec<RemoteLogSegmentMetadata>, ErrorCode> {
     let segments = tier.segments_of(entry).await;
     segments.map_err(|error| {
-        if let Some(unsaid) = tier.read_failed(entry.partition) {
-            tracing::warn!(page = %entry.id, %error, unsaid, "a lookup by timestamp failed in remote storage");
+        if let Some(suppressed) = tier.read_failed(entry.partition) {
+            tracing::warn!(page = %entry.id, %error, suppressed, "a lookup by timestamp failed in remote storage");
         }
         remote_error(&error)
     })
@@ -243,8 +243,8 @@ impl<'a> ColdSegment<'a> {
         }
         let batch = self.tier.find_timestamp(self.segment, at, from).await;
         batch.map_err(|error| {
-            if let Some(unsaid) = self.tier.read_failed(self.segment.partition) {
-                tracing::warn!(segment = %self.segment.id, %error, unsaid, "a lookup by timestamp failed in remote storage");
+            if let Some(suppressed) = self.tier.read_failed(self.segment.partition) {
+                tracing::warn!(segment = %self.segment.id, %error, suppressed, "a lookup by timestamp failed in remote storage");
             }
             remote_error(&error)
         })

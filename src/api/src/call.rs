@@ -193,7 +193,7 @@ impl Call {
 
     /// Counts the errors of an answer.
     pub(crate) fn count_errors(&self, response: &impl ErrorCodes) {
-        response.each_code(&mut |code| self.services.node.metrics.answered(self.key, code));
+        response.each_code(&mut |code| self.services.node.metrics.count_error(self.key, code));
     }
 
     /// Encodes an answer by hand.

@@ -1,8 +1,11 @@
 //! Names and wrappers that only remain because a release has exported them (ADR 72).
 
+use strandline_wire::ApiId;
+
 use crate::config::{Settings, SettingsError};
 use crate::limits::memory::{Allowance, Held, READ_BYTES, RequestMemory};
 use crate::security::{Audit, ControllerGuard, SecurityPlan, token_secret};
+use crate::telemetry::Metrics;
 
 /// Whether a server could start with these settings of TLS and SASL: reads the files that they name.
 pub fn check_security(settings: &Settings) -> Result<(), SettingsError> {
@@ -12,6 +15,13 @@ pub fn check_security(settings: &Settings) -> Result<(), SettingsError> {
     token_secret(config)?;
     Audit::of(config)?;
     Ok(())
+}
+
+impl Metrics {
+    /// Counts the error code of a response; 0 is no error.
+    pub fn answered(&self, key: ApiId, code: i16) {
+        self.count_error(key, code);
+    }
 }
 
 impl RequestMemory {

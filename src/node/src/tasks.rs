@@ -189,7 +189,7 @@ pub async fn repeat<T: Task>(mut task: T, node: &Node, stop: &CancellationToken)
                 if failures > T::QUIET_FAILURES
                     && let Some(line) = warnings.admit(Instant::now())
                 {
-                    tracing::warn!(task = T::NAME, %error, unsaid = line.left_out, "a background task failed and is retried");
+                    tracing::warn!(task = T::NAME, %error, suppressed = line.left_out, "a background task failed and is retried");
                 }
             }
         }

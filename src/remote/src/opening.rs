@@ -95,7 +95,7 @@ pub async fn open_tier(
     // Each upload may leave a thread blocked on a hung disk.
     let uploads = config.number_of(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE);
     let file_threads = FILE_THREADS + uploads.clamp(1, MAX_UPLOAD_THREADS) as usize;
-    let threads = BackgroundThreads::start("cold", processors, file_threads)?;
+    let threads = BackgroundThreads::start("remote", processors, file_threads)?;
     let own = settings.clone();
     let cluster_id = quorum.image().cluster_id.clone();
     let patience = config.number_of(keys::STRANDLINE_REMOTE_STORE_STARTUP_TIMEOUT_MS);

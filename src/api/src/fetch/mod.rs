@@ -129,7 +129,7 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
         call.services
             .node
             .metrics
-            .answered(call.key, response.error.code());
+            .count_error(call.key, response.error.code());
         read_bytes += response.records_len();
         let (metrics, bytes) = (&call.services.node.metrics, response.records_len() as u64);
         if request.replica_id >= 0 {
@@ -173,7 +173,10 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
 }
 
 fn error_response(call: &Call, error: ErrorCode) -> Answer {
-    call.services.node.metrics.answered(call.key, error.code());
+    call.services
+        .node
+        .metrics
+        .count_error(call.key, error.code());
     Answer::Frame(encode(call, FetchResponse::error(error)))
 }
 

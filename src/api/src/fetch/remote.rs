@@ -62,9 +62,9 @@ impl RemoteReads {
             .0
             .get_or_insert_with(|| tier.streams.fetch_for(reader, ended, tenant));
         fetch.read(&read).map_err(|error| {
-            if let Some(unsaid) = tier.read_failed(partition.id()) {
+            if let Some(suppressed) = tier.read_failed(partition.id()) {
                 let partition = &partition.topic_partition;
-                tracing::warn!(%partition, offset, %error, unsaid, "a remote read failed");
+                tracing::warn!(%partition, offset, %error, suppressed, "a remote read failed");
             }
             remote_error(&error)
         })

@@ -42,7 +42,7 @@ use strandline_wire::produce::{
 
 use super::quota::{QuotaCharge, charge_quota};
 use crate::codec_threads::validated;
-use crate::internal_topics::{Act, refuse};
+use crate::internal_topics::{Act, refuse as reject_internal_topic};
 use crate::look_up::find;
 use crate::transactions::{VerifiedTransactions, verify_transactions};
 use crate::{Call, RequestHandler};
@@ -157,7 +157,7 @@ pub(super) async fn admit_batch(
         let message = "acks must be -1, 0 or 1".to_owned();
         return Err(error(ErrorCode::InvalidRequiredAcks, Some(message)));
     }
-    refuse(&partition.topic_partition.topic, Act::Produce)
+    reject_internal_topic(&partition.topic_partition.topic, Act::Produce)
         .map_err(|(code, message)| error(code, Some(message)))?;
 
     let reject = |records: &[u8], code: ErrorCode, message| {

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::Call;
 use crate::look_up::current_leader;
-use crate::response::Answer;
+use crate::response::Answer as Response;
 
 /// The state of one partition of a request that has no response yet.
 pub(super) enum Outcome {
@@ -42,7 +42,7 @@ pub(super) async fn respond(
     acks: i16,
     deadline: Instant,
     throttled: Duration,
-) -> Answer {
+) -> Response {
     let mut response = ProduceResponse::default();
     let mut failure = None;
     for (topic, outcomes) in topics {
@@ -62,7 +62,7 @@ pub(super) async fn respond(
             call.services
                 .node
                 .metrics
-                .answered(call.key, partition.error.code());
+                .count_error(call.key, partition.error.code());
             partitions.push(partition);
         }
         response.topics.push((topic, partitions));
@@ -71,7 +71,7 @@ pub(super) async fn respond(
     response.throttle_time_ms = wait.as_millis() as i32;
     if acks == 0 {
         let Some((topic, partition, error)) = failure else {
-            return Answer::Nothing;
+            return Response::Nothing;
         };
         let topic = topic.unwrap_or_else(|| "a topic by its id".into());
         let reason = format!("a produce with acks=0 to {topic}, partition {partition}: {error:?}");
@@ -79,7 +79,7 @@ pub(super) async fn respond(
     }
     let mut writer = start_response(call.key, call.version, call.correlation_id);
     response.encode(call.version, &mut writer);
-    Answer::Frame(finish_response(writer, Vec::new()))
+    Response::Frame(finish_response(writer, Vec::new()))
 }
 
 /// A replica that waits for its disk cannot tell its producers that it has lost the leadership.

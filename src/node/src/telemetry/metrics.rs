@@ -7,9 +7,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
+use strandline_types::sync;
 use strandline_wire::produce::TopicKey;
 use strandline_wire::{ApiId, ErrorCode};
 
@@ -21,7 +22,7 @@ use crate::runtime::clock::now_ms;
 #[derive(Default)]
 pub struct Metrics {
     pub topics: RwLock<HashMap<Arc<str>, Arc<TopicCounters>>>,
-    names: Mutex<HashMap<uuid::Uuid, Arc<str>>>,
+    names: sync::Mutex<HashMap<uuid::Uuid, Arc<str>>>,
     pub requests: RwLock<HashMap<i16, Arc<Latencies>>>,
     pub errors: RequestErrors,
     /// Connections of clients, by listener.
@@ -37,7 +38,7 @@ pub struct Metrics {
     /// Orphans at this broker's last listing of the bucket.
     pub orphan_objects: AtomicU64,
     pub orphan_bytes: AtomicU64,
-    tasks: Mutex<BTreeMap<&'static str, Arc<TaskCounters>>>,
+    tasks: sync::Mutex<BTreeMap<&'static str, Arc<TaskCounters>>>,
 }
 
 /// The results of one background task.
@@ -71,13 +72,11 @@ pub struct TopicCounters {
 
 impl Metrics {
     pub fn task(&self, name: &'static str) -> Arc<TaskCounters> {
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        tasks.entry(name).or_default().clone()
+        self.tasks.lock().entry(name).or_default().clone()
     }
 
     pub fn tasks(&self) -> BTreeMap<&'static str, Arc<TaskCounters>> {
-        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        tasks.clone()
+        self.tasks.lock().clone()
     }
 
     fn topic(&self, name: &str) -> Arc<TopicCounters> {
@@ -102,12 +101,7 @@ impl Metrics {
     pub fn fetched_between(&self, topic: &TopicKey, bytes: u64, racks: Option<(&str, &str)>) {
         let name = match topic {
             TopicKey::Name(_) => topic.name().map(Into::into),
-            TopicKey::Id(id) => self
-                .names
-                .lock()
-                .expect("no holder panics")
-                .get(id)
-                .cloned(),
+            TopicKey::Id(id) => self.names.lock().get(id).cloned(),
         };
         if let Some(name) = name {
             let name: Arc<str> = name;
@@ -132,7 +126,7 @@ impl Metrics {
             .write()
             .expect("no holder panics")
             .retain(|name, _| kept.contains(name));
-        *self.names.lock().expect("no holder panics") = names;
+        *self.names.lock() = names;
     }
 }
 
@@ -157,8 +151,9 @@ impl Metrics {
 pub struct RequestErrors(pub Mutex<BTreeMap<(i16, i16), u64>>);
 
 impl Metrics {
-    /// Counts a code of an answer; 0 is no error.
-    pub fn answered(&self, key: ApiId, code: i16) {
+    /// Counts the error code of a response; 0 is no error.
+    #[doc(hidden)]
+    pub fn count_error(&self, key: ApiId, code: i16) {
         if code != ErrorCode::None.code() {
             let mut counts = self.errors.0.lock().expect("no holder panics");
             *counts.entry((key.code(), code)).or_default() += 1;

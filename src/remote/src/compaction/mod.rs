@@ -185,8 +185,8 @@ impl Failures {
                 let policy = rewriter.manager.retry_policy(BACK_OFF_FACTOR);
                 let delay_ms = self.back_off.failed(&id, policy, monotonic());
                 tier.count_failed_step();
-                if let Some(unsaid) = self.lines.line(id, monotonic()) {
-                    tracing::warn!(%partition, step = self.work, %error, delay_ms, unsaid, "a tiered storage step failed and is retried");
+                if let Some(suppressed) = self.lines.line(id, monotonic()) {
+                    tracing::warn!(%partition, step = self.work, %error, delay_ms, suppressed, "a tiered storage step failed and is retried");
                 }
                 tier.status.update(partition, |status| {
                     status.note_rewrite(self.work, Some((error.to_string(), delay_ms)));
