@@ -106,6 +106,11 @@ impl IndexFile {
         self.tail.lock()
     }
 
+    /// Whether a push of so many bytes would not touch the file.
+    pub fn pushes_in_memory(&self, bytes: u64) -> bool {
+        self.tail().has_space_for(bytes as usize)
+    }
+
     /// Appends whole entries. After an error they stay in memory, for the next write.
     pub fn push(&self, entries: &[u8]) -> io::Result<()> {
         let is_due = self.tail().push(entries);

@@ -35,6 +35,13 @@ impl IndexTail {
         self.entries.len().saturating_sub(self.written_bytes) >= WRITE_BYTES
     }
 
+    /// Whether so many more bytes make no write due, and the last entry can be found without a read.
+    pub fn has_space_for(&self, bytes: usize) -> bool {
+        let unwritten = self.entries.len().saturating_sub(self.written_bytes);
+        unwritten.saturating_add(bytes) < WRITE_BYTES
+            && (self.start == 0 || !self.entries.is_empty())
+    }
+
     /// The entries that the file lacks, and their position.
     pub fn unwritten(&self) -> (Vec<u8>, u64) {
         let entries = self.entries.get(self.written_bytes..).unwrap_or_default();

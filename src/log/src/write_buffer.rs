@@ -84,6 +84,10 @@ impl WriteBuffers {
         true
     }
 
+    fn has_space_for(&self, bytes: usize) -> bool {
+        self.reserved.lock().bytes.saturating_add(bytes) <= self.limit_bytes
+    }
+
     fn release(&self, segment: &Segment) {
         let key = std::ptr::from_ref(segment).addr();
         let mut reserved = self.reserved.lock();
@@ -139,7 +143,21 @@ impl WriteBuffer {
     }
 }
 
+fn fits(buffered: usize, length: usize) -> bool {
+    length <= LARGEST_APPEND_BYTES && buffered + length <= SEGMENT_BYTES
+}
+
 impl Segment {
+    /// Whether [`Segment::buffer_append`] would take so many bytes.
+    pub(crate) fn can_buffer(&self, length: usize) -> bool {
+        // The margin is for the other segments that reserve memory before this one does.
+        let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(4 * SEGMENT_BYTES);
+        let buffered = self.buffer.unwritten.lock().bytes.len();
+        fits(buffered, length)
+            && !self.leaves_its_name.load(Ordering::Acquire)
+            && self.buffer.directory().is_some_and(has_space)
+    }
+
     /// Appends `pieces` to the buffer, if they are small and there is room. `position` is the segment's end.
     pub(crate) fn buffer_append(self: &Arc<Self>, pieces: &[IoSlice<'_>], position: u64) -> bool {
         // The journal no longer names such a segment, so a copy of the directory could not replay it.
@@ -149,7 +167,7 @@ impl Segment {
         let length: usize = pieces.iter().map(|piece| piece.len()).sum();
         let mut unwritten = self.buffer.unwritten.lock();
         let buffered = unwritten.bytes.len();
-        if length > LARGEST_APPEND_BYTES || buffered + length > SEGMENT_BYTES {
+        if !fits(buffered, length) {
             return false;
         }
         if buffered + length > unwritten.bytes.capacity() {

@@ -1,5 +1,6 @@
 //! Appends that stay in memory while the journal makes them durable.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -195,4 +196,33 @@ fn the_buffers_of_a_killed_process_come_back_from_the_journal() {
     let _replayed = LogDir::open(path.path(), 1, None, 0).unwrap();
     let log = open(&path.path().join("t-1"), 0, false).unwrap();
     assert_eq!(batches(&log), wanted);
+}
+
+#[test]
+fn an_append_that_counts_as_in_memory_changes_no_file() {
+    let path = tempfile::tempdir().unwrap();
+    let mut directory = Directory::new(path.path(), 1, 8 << 20);
+    let lengths = |log: &PartitionLog| {
+        let files = fs::read_dir(log.directory()).unwrap().map(Result::unwrap);
+        files
+            .map(|file| (file.file_name(), file.metadata().unwrap().len()))
+            .collect::<BTreeMap<_, _>>()
+    };
+    let mut counts = BTreeMap::<_, u32>::new();
+    for number in 0..2000 {
+        let log = &mut directory.logs[0];
+        if number % 700 == 699 {
+            log.seal_active().unwrap();
+        }
+        let next = batch([1, 20, 100, 5, 2000][number % 5], 1000 + number as i64);
+        let in_memory = log.appends_in_memory([next.header].into_iter());
+        let before = lengths(log);
+        append(log, next).unwrap();
+        assert!(!in_memory || lengths(log) == before, "append {number}");
+        *counts.entry(in_memory).or_default() += 1;
+        if number % 50 == 0 {
+            directory.produce(1);
+        }
+    }
+    assert!(counts[&true] > 1000 && counts[&false] > 100, "{counts:?}");
 }

@@ -17,7 +17,7 @@ use strandline_wire::batch::{
 use super::PartitionLog;
 use crate::epochs::LeaderEpochs;
 use crate::error::{AppendError, FetchedError, LogError, same};
-use crate::index::EntrySpacing;
+use crate::index::{EntrySpacing, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 use crate::producer_state::SequenceError;
 use crate::segment::Segment;
 use crate::transaction_index::AbortedTransaction;
@@ -58,6 +58,40 @@ impl PartitionLog {
         now_ms: TimestampMs,
     ) -> Vec<Result<AppendInfo, AppendError>> {
         self.append_by(Writes::Unbuffered, batches, epoch, now_ms)
+    }
+
+    /// Whether an append of these batches would stay in memory, unless it rolls the segment.
+    #[doc(hidden)]
+    pub fn appends_in_memory(&self, headers: impl Iterator<Item = BatchHeader>) -> bool {
+        let active = self.active();
+        let mut spacing = EntrySpacing::new(
+            self.config.index_interval_bytes,
+            self.bytes_since_index_entry,
+        );
+        let (mut bytes, mut entries) = (0, 0);
+        for header in headers {
+            // An abort marker adds to the transaction index.
+            if header.is_control() {
+                return false;
+            }
+            bytes += header.size();
+            entries += u64::from(spacing.passes(header.size() as u64));
+        }
+        let indexes_in_memory = || {
+            active
+                .offset_index
+                .0
+                .pushes_in_memory(entries * OFFSET_ENTRY_BYTES)
+                && active
+                    .time_index
+                    .0
+                    .pushes_in_memory(entries * TIME_ENTRY_BYTES)
+        };
+        // The first append creates the index files.
+        active.bytes() > 0
+            && self.writes() == Writes::Buffered
+            && active.can_buffer(bytes)
+            && (entries == 0 || indexes_in_memory())
     }
 
     fn writes(&self) -> Writes {

@@ -63,15 +63,18 @@ impl OwnedPartition {
         }
     }
 
-    fn write(&mut self, appends: &AppendGroup) -> Vec<Result<AppendInfo, PartitionError>> {
-        let epoch = self.machine.leader_epoch();
-        // A batch that is acknowledged before its flush must survive a crash of the process.
-        let is_early = !self.machine.awaits_commit(RequiredAcks::Leader)
+    /// A batch that is acknowledged before its flush must survive a crash of the process.
+    pub(super) fn bypasses_buffer(&self, appends: &AppendGroup) -> bool {
+        !self.machine.awaits_commit(RequiredAcks::Leader)
             && appends
                 .requests
                 .iter()
-                .any(|request| request.acks == Acks::Leader);
-        let results = if is_early {
+                .any(|request| request.acks == Acks::Leader)
+    }
+
+    fn write(&mut self, appends: &AppendGroup) -> Vec<Result<AppendInfo, PartitionError>> {
+        let epoch = self.machine.leader_epoch();
+        let results = if self.bypasses_buffer(appends) {
             self.log
                 .append_unbuffered(&appends.batches, epoch, now_ms())
         } else {

@@ -222,7 +222,7 @@ impl Partition {
             fence: LeaderEpoch(-1).into(),
             offline: AtomicBool::new(false),
             taking_over: AtomicBool::new(false),
-            mailbox: shards.new_mailbox(),
+            mailbox: Mailbox::new(),
             gate: shards.gate_of(key),
             deadlines: shards.deadlines.clone(),
             health,
@@ -552,8 +552,7 @@ impl Partition {
                 None => last_fetches.push((fetch, now)),
             }
         }
-        self.mailbox
-            .deliver_records(Message::ReplicaFetched(fetch), 0);
+        self.mailbox.deliver(Message::ReplicaFetched(fetch));
     }
 }
 

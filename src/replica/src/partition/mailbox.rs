@@ -7,12 +7,11 @@
 //! | message | thread |
 //! |---|---|
 //! | may flush, as a roll or a task does | a disk thread of the log directory |
-//! | is short, and finds the replica idle | the sender's |
+//! | stays in memory, and finds the replica idle | the sender's |
 //! | any other | an append thread of the log directory |
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use strandline_types::sync::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -25,32 +24,15 @@ use super::owned::OwnedPartition;
 /// The most appends that may be queued for one replica. Tasks have a limit of the same size.
 /// Further senders wait.
 pub(super) const CAPACITY: usize = 256;
-/// An append of this size ends sooner than another thread wakes up. With larger ones, one thread
-/// reads the socket while another writes.
-const SHORT_BYTES: usize = 32 << 10;
 /// Messages that an append thread handles before the next replica has its turn.
 const MESSAGES_PER_TURN: usize = 8;
 
-/// Counts the network threads that handle a message. One never does, because a write can hang.
-#[derive(Default)]
-pub(super) struct InlineWorkers(AtomicUsize);
-
-struct InlineWorker<'a>(&'a InlineWorkers);
-
-impl InlineWorkers {
-    fn enter(&self) -> Option<InlineWorker<'_>> {
-        let runtime = tokio::runtime::Handle::try_current().ok()?;
-        let limit = runtime.metrics().num_workers().saturating_sub(1);
-        let others = self.0.fetch_add(1, Ordering::AcqRel);
-        let worker = InlineWorker(self);
-        (others < limit).then_some(worker)
-    }
-}
-
-impl Drop for InlineWorker<'_> {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::AcqRel);
-    }
+/// The kind of thread that handles a message which does not flush.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    /// Serves other log directories too, so it must not write to a file.
+    Sender,
+    OfLogDirectory,
 }
 
 pub(super) struct Mailbox {
@@ -59,7 +41,6 @@ pub(super) struct Mailbox {
     /// Separate, because an append holds its permit while it waits at the gate.
     task_permits: Semaphore,
     waits_for_disk: AtomicBool,
-    inline_workers: Arc<InlineWorkers>,
 }
 
 #[derive(Default)]
@@ -71,13 +52,12 @@ struct State {
 }
 
 impl Mailbox {
-    pub fn new(inline_workers: Arc<InlineWorkers>) -> Self {
+    pub fn new() -> Self {
         Self {
             state: Mutex::default(),
             append_permits: Semaphore::new(CAPACITY),
             task_permits: Semaphore::new(CAPACITY),
             waits_for_disk: AtomicBool::new(false),
-            inline_workers,
         }
     }
 
@@ -91,10 +71,10 @@ impl Mailbox {
     }
 
     /// Waits for a permit, and delivers a task or fetched records.
-    pub async fn send(&self, message: Message, bytes: usize) -> Result<(), PartitionError> {
+    pub async fn send(&self, message: Message) -> Result<(), PartitionError> {
         let permit = self.task_permits.acquire().await;
         permit.map_err(|_| PartitionError::Gone)?.forget();
-        self.deliver_records(message, bytes);
+        self.deliver(message);
         Ok(())
     }
 
@@ -117,25 +97,10 @@ impl Mailbox {
         self.waits_for_disk.load(Ordering::Relaxed)
     }
 
-    /// Delivers a message without records. A closed mailbox drops the message with its reply
-    /// channel.
+    /// A closed mailbox drops the message with its reply channel.
     pub fn deliver(&self, message: Message) {
         if let Some(replica) = self.push(message) {
-            self.work(replica, 1);
-        }
-    }
-
-    /// Delivers a message with so many bytes of records.
-    pub fn deliver_records(&self, message: Message, bytes: usize) {
-        let Some(replica) = self.push(message) else {
-            return;
-        };
-        if bytes <= SHORT_BYTES
-            && let Some(_worker) = self.inline_workers.enter()
-        {
-            self.work(replica, 1);
-        } else {
-            self.release(replica);
+            self.work(replica, Thread::Sender, 1);
         }
     }
 
@@ -169,7 +134,7 @@ impl Mailbox {
     }
 
     /// Handles up to `limit` messages on a thread that must not flush.
-    fn work(&self, mut replica: Box<OwnedPartition>, limit: usize) {
+    fn work(&self, mut replica: Box<OwnedPartition>, thread: Thread, limit: usize) {
         for _ in 0..limit {
             let Some(message) = self.state.lock().messages.pop_front() else {
                 break;
@@ -180,6 +145,10 @@ impl Mailbox {
                 self.waits_for_disk.store(true, Ordering::Relaxed);
                 let shard = replica.shard.clone();
                 return shard.disk_threads.push(replica.handle.topic_id, replica);
+            }
+            if thread == Thread::Sender && replica.may_write(&message) {
+                self.state.lock().messages.push_front(message);
+                break;
             }
             self.return_permits(&message);
             match replica.receive(message) {
@@ -217,7 +186,9 @@ impl Mailbox {
 /// The job of an append thread.
 pub(super) fn take_turn(replica: Box<OwnedPartition>) {
     let partition = replica.handle.clone();
-    partition.mailbox.work(replica, MESSAGES_PER_TURN);
+    partition
+        .mailbox
+        .work(replica, Thread::OfLogDirectory, MESSAGES_PER_TURN);
 }
 
 /// The job of a disk thread.
@@ -234,27 +205,7 @@ pub(super) fn take_disk_turn(replica: Box<OwnedPartition>) {
     };
     mailbox.waits_for_disk.store(false, Ordering::Relaxed);
     match open {
-        Some(replica) => mailbox.work(replica, 1),
+        Some(replica) => mailbox.work(replica, Thread::OfLogDirectory, 1),
         None => mailbox.close(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-    async fn a_thread_that_serves_connections_is_left_whatever_hangs() {
-        let inline_workers = InlineWorkers::default();
-        let hanging: Vec<_> = (0..2).map(|_| inline_workers.enter()).collect();
-        assert!(hanging.iter().all(Option::is_some));
-        assert!(inline_workers.enter().is_none());
-        drop(hanging);
-        assert!(inline_workers.enter().is_some());
-    }
-
-    #[tokio::test]
-    async fn the_only_network_thread_never_appends() {
-        assert!(InlineWorkers::default().enter().is_none());
     }
 }

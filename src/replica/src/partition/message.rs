@@ -121,6 +121,25 @@ impl OwnedPartition {
                 .is_some()
     }
 
+    /// Whether the handler of a message that does not flush may write to a file.
+    pub(super) fn may_write(&self, message: &Message) -> bool {
+        match message {
+            Message::Append { appends, .. } => {
+                let headers = appends.batches.iter().map(|batch| batch.header);
+                self.bypasses_buffer(appends) || !self.log.appends_in_memory(headers)
+            }
+            Message::AppendFetched { fetched, .. } => {
+                let batches = split_batches(&fetched.records).map_while(Result::ok);
+                !fetched.records.is_empty()
+                    && !self
+                        .log
+                        .appends_in_memory(batches.map(|(_, header)| header))
+            }
+            Message::Update(_) => true,
+            _ => false,
+        }
+    }
+
     fn fetched_may_flush(&self, fetched: &FetchedRecords) -> bool {
         let batches = split_batches(&fetched.records).map_while(Result::ok);
         let mut headers = batches.map(|(_, header)| header).peekable();

@@ -15,9 +15,8 @@ impl Partition {
     /// the topic flushes before it acknowledges.
     pub async fn append_fetched(&self, fetched: FetchedRecords) -> Result<(), PartitionError> {
         let (reply, receiver) = oneshot::channel();
-        let bytes = fetched.records.len();
         self.mailbox
-            .send(Message::AppendFetched { fetched, reply }, bytes)
+            .send(Message::AppendFetched { fetched, reply })
             .await?;
         receiver.await.map_err(|_| PartitionError::Gone)?
     }
@@ -64,7 +63,6 @@ impl Partition {
     ) -> Result<oneshot::Receiver<AppendReply>, PartitionError> {
         let admission = self.admit(&batches).await?;
         let (reply, receiver) = oneshot::channel();
-        let bytes = batches.iter().map(|batch| batch.bytes.len()).sum();
         let requests = vec![AppendRequest {
             count: batches.len(),
             acks,
@@ -76,7 +74,7 @@ impl Partition {
             appends: AppendGroup { batches, requests },
         };
         admission.mailbox_place.forget();
-        self.mailbox.deliver_records(message, bytes);
+        self.mailbox.deliver(message);
         drop(admission.gate);
         Ok(receiver)
     }
@@ -114,7 +112,7 @@ impl Partition {
             // The caller may have gone away, so a failed send is ignored.
             let _ = reply.send(result);
         });
-        self.mailbox.send(message(task), 0).await?;
+        self.mailbox.send(message(task)).await?;
         Ok(receiver)
     }
 }

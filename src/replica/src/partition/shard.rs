@@ -12,7 +12,7 @@ use super::deadlines::Deadlines;
 use super::gate::AppendGate;
 use super::handle::Partition;
 use super::housekeeping::{CheckInputs, PeriodicCheck};
-use super::mailbox::{InlineWorkers, Mailbox, take_disk_turn, take_turn};
+use super::mailbox::{take_disk_turn, take_turn};
 use super::message::Message;
 use super::owned::OwnedPartition;
 use super::thread_pool::{PoolSize, ThreadPool};
@@ -36,7 +36,6 @@ pub struct ShardPool {
     shards: Vec<Arc<Shard>>,
     /// There are several, so that not all appends contend for one lock.
     pub(super) gates: Vec<Arc<AppendGate>>,
-    inline_workers: Arc<InlineWorkers>,
     pub(super) deadlines: Arc<Deadlines>,
     /// The inputs of the last check.
     checked_with: Mutex<Option<CheckInputs>>,
@@ -57,7 +56,6 @@ impl ShardPool {
         Ok(Self {
             shards,
             gates: (0..size.max).map(|_| Arc::default()).collect(),
-            inline_workers: Arc::default(),
             deadlines: Arc::default(),
             checked_with: Mutex::default(),
             open: Mutex::new(Some(BTreeMap::new())),
@@ -70,10 +68,6 @@ impl ShardPool {
 
     pub(super) fn gate_of(&self, key: u64) -> Arc<AppendGate> {
         self.gates[(key % self.gates.len() as u64) as usize].clone()
-    }
-
-    pub(super) fn new_mailbox(&self) -> Mailbox {
-        Mailbox::new(self.inline_workers.clone())
     }
 
     /// Lets a replica handle its messages. Returns `false` after the stop.
