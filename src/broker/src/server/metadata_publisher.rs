@@ -91,7 +91,9 @@ impl MetadataPublisher {
         partitions.log_dirs.set_level(level);
         let is_first = partitions.applied_index() == 0;
         let table = partitions.table();
-        partitions.apply(image.clone(), config.clone()).await;
+        partitions
+            .apply_ahead_of(image.clone(), config.clone(), node.quorum.subscribe())
+            .await;
         if is_first {
             partitions.lower_checkpoints().await;
         }

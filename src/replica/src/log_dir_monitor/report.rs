@@ -137,6 +137,7 @@ impl LogDirMonitor {
                 let is_healthy = |other| image.is_active(other) && !slow.contains(&(other, id));
                 let difference = match table.get(&topic.name, *number) {
                     Some(replica) => self.difference(replica, state, is_healthy),
+                    None if self.partitions.is_being_created(id) => None,
                     None => report_for(own, state, ReplicaHealth::Offline),
                 };
                 if let Some(difference) = difference {

@@ -1,4 +1,4 @@
-//! Jobs that shared work has left behind because their log directory hangs (ADR 85).
+//! Jobs that shared work has left behind because their log directory is slow or hangs (ADR 85).
 
 use futures::future::join_all;
 use strandline_types::sync::Mutex;

@@ -28,7 +28,7 @@ pub(super) fn batch() -> Vec<ValidatedBatch> {
 }
 
 /// The replica hangs until the result is dropped.
-fn hang(partition: &Arc<Partition>) -> oneshot::Sender<()> {
+pub(super) fn hang(partition: &Arc<Partition>) -> oneshot::Sender<()> {
     let (release, released) = oneshot::channel();
     let task = tokio::task::unconstrained(partition.run(|_| released.blocking_recv()));
     assert!(task.now_or_never().is_none());

@@ -24,6 +24,8 @@ mod handle;
 mod health;
 mod housekeeping;
 mod idle;
+#[cfg(test)]
+mod late_job_tests;
 mod late_jobs;
 mod leadership;
 mod log_dirs;

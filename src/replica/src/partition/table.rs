@@ -23,6 +23,7 @@ use super::by_name::ByName;
 use super::checkpoints::{CheckpointWriter, DirectoryCheckpoints};
 use super::deadlines::LastVisit;
 use super::directories::{Claimed, Located, Unclaimed};
+use super::directory_jobs::DirectoryJobs;
 use super::failed::FailedReplica;
 use super::flusher::Flusher;
 use super::handle::Partition;
@@ -84,6 +85,7 @@ pub struct PartitionManager {
     pub(super) checkpoint_writers: Vec<CheckpointWriter>,
     pub(super) updates: PendingUpdates,
     pub(super) late_jobs: LateJobs<HashSet<TopicPartition>>,
+    pub(super) directory_jobs: DirectoryJobs,
     /// The last periodic write of all checkpoints that has succeeded.
     pub(crate) last_checkpoints: Mutex<LastVisit>,
     pub(crate) shortest_retention: Mutex<Option<ShortestRetention>>,
@@ -155,6 +157,7 @@ impl PartitionManager {
             last_checkpoints: Mutex::default(),
             shortest_retention: Mutex::default(),
             late_jobs: LateJobs::default(),
+            directory_jobs: DirectoryJobs::default(),
             checkpoints,
         })
     }
@@ -208,7 +211,7 @@ impl PartitionManager {
     /// Brings the table in line with an image. Called by one task, image after image.
     pub async fn apply(self: &Arc<Self>, image: Arc<ClusterImage>, broker: BrokerConfig) {
         self.update_gates(&image);
-        self.late_jobs.forget_ended();
+        let mut late_logs = self.take_late_logs(&image).await;
         self.producer_pool.configure(&broker);
         self.move_throttle
             .set_rate(broker.number_of(keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND));
@@ -238,10 +241,12 @@ impl PartitionManager {
         self.free_names(&image, &broker, old.is_none()).await;
         let topic_of = |id: &TopicIdPartition| Some(&*image.topic_by_id(id.topic_id)?.name);
         changed.extend(self.postponed.lock().iter().filter_map(topic_of));
+        changed.extend(late_logs.keys().filter_map(topic_of));
         if brokers_changed || defaults_changed {
             changed.extend(image.topics().map(|topic| &*topic.name));
         }
         let mut to_open = Vec::new();
+        let mut opened = Vec::new();
         let mut to_assign = Vec::new();
         for topic in changed.into_iter().filter_map(|name| image.topic(name)) {
             let old_topic = old.and_then(|old| old.topic(&topic.name));
@@ -260,6 +265,15 @@ impl PartitionManager {
                         })
                         .clone()
                 };
+                let id = TopicIdPartition {
+                    topic_id: topic.id,
+                    partition: *number,
+                };
+                if let Some(late) = late_logs.remove(&id) {
+                    self.reconfigure(&late, config(), &image, &broker);
+                    opened.push((late, state.clone()));
+                    continue;
+                }
                 let Some(known) = table.get(&topic.name, *number) else {
                     let tp = TopicPartition::new(topic.name.clone(), *number);
                     to_open.extend(self.plan_open(tp, topic, state, config(), &image, &broker));
@@ -278,7 +292,7 @@ impl PartitionManager {
             }
         }
         self.claimed.lock().missing.clear();
-        let opened = self.open_by_directory(to_open, &broker).await;
+        opened.extend(self.open_by_directory(to_open, &broker).await);
         let new: Vec<_> = opened.iter().map(|(p, _)| p.clone()).collect();
         for (partition, state) in opened {
             self.postponed.lock().remove(&partition.id());
@@ -302,6 +316,7 @@ impl PartitionManager {
             table = Arc::new(Table::clone(&table));
         }
         self.table.store(table);
+        self.note_late_jobs();
         self.resume_moves(&new);
         for partition in ended
             .partitions

@@ -11,7 +11,11 @@ use strandline_api::Services;
 
 pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Partition>]) {
     let offline = partitions.iter().filter(|p| p.is_offline()).count();
-    let offline = offline + broker.partitions.failed_count();
+    let offline = offline
+        + broker
+            .partitions
+            .failed_count()
+            .saturating_sub(broker.partitions.delayed_count());
     let led: Vec<_> = partitions.iter().filter(|p| p.is_leader()).collect();
     // An elected replica that waits for the others serves nobody, which the alerts must show.
     let is_elected = |p: &&Arc<Partition>| p.is_leader() || p.awaited_replicas().is_some();
