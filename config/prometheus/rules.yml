@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: "A flush in {{ $labels.dir }} of {{ $labels.instance }} has hung in the last five minutes."
           runbook: A disk hangs
+      - alert: StrandlineDiskIsSlow
+        expr: strandline_log_dir_slow > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Flushes in {{ $labels.dir }} of {{ $labels.instance }} take seconds, or have hung recently."
+          runbook: A disk hangs
       - alert: StrandlineDiskFillsUp
         expr: >
           strandline_log_dir_available_bytes

@@ -13,7 +13,7 @@ const MAX_RECOVERY: u32 = 32;
 pub enum DiskState {
     #[default]
     Healthy,
-    /// A write has taken half of the timeout, or the disk has hung recently.
+    /// A write has recently taken half of the timeout, or the disk has hung recently.
     Slow,
     /// A write has taken the whole timeout, and is still in flight.
     Hung,
@@ -28,7 +28,11 @@ pub struct HangDetector {
     waited: Duration,
     /// The time without a slow write that ends the last hang. Each further hang doubles it.
     recovery: Duration,
+    /// Counts only the time in which writes are prompt.
     healthy_for: Duration,
+    /// The rest of the timeout that follows a slow write. Without it, a disk that is always slow
+    /// would count as healthy in the first half of each write.
+    stays_slow: Duration,
 }
 
 impl HangDetector {
@@ -41,6 +45,7 @@ impl HangDetector {
             waited: Duration::ZERO,
             recovery: Duration::ZERO,
             healthy_for: Duration::ZERO,
+            stays_slow: Duration::ZERO,
         }
     }
 
@@ -74,13 +79,18 @@ impl HangDetector {
             if self.healthy_for < self.recovery {
                 self.healthy_for = Duration::ZERO;
             }
+            self.stays_slow = self.timeout;
             return DiskState::Slow;
         }
-        self.healthy_for = self.healthy_for.saturating_add(step);
+        // A write that lingers may be the beginning of the next hang.
+        if self.waited < self.timeout / 10 {
+            self.healthy_for = self.healthy_for.saturating_add(step);
+            self.stays_slow = self.stays_slow.saturating_sub(step);
+        }
         if self.healthy_for >= max_recovery.saturating_mul(2) {
             self.recovery = Duration::ZERO;
         }
-        if self.healthy_for < self.recovery {
+        if self.healthy_for < self.recovery || !self.stays_slow.is_zero() {
             DiskState::Slow
         } else {
             DiskState::Healthy
@@ -124,11 +134,17 @@ mod tests {
     fn only_one_long_write_is_a_hang() {
         let mut disk = Disk::new(10);
         let states = [4, 4, 4, 9, 9, 1, 11].map(|seconds| disk.write_for(seconds));
-        assert_eq!(
-            states,
-            [Healthy, Healthy, Healthy, Slow, Slow, Healthy, Hung]
-        );
+        assert_eq!(states, [Healthy, Healthy, Healthy, Slow, Slow, Slow, Hung]);
         assert_eq!(Disk::new(0).write_for(100), Healthy);
+    }
+
+    #[test]
+    fn a_disk_stays_slow_until_its_writes_are_prompt() {
+        let mut disk = Disk::new(10);
+        disk.write_for(8);
+        assert_eq!(disk.spend(8, None), Slow);
+        assert_eq!(disk.write_for(4), Slow);
+        assert_eq!(disk.recovery_seconds(), 1);
     }
 
     #[test]

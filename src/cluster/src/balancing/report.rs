@@ -125,9 +125,11 @@ impl Balancer {
             }
         });
         let hung = log_dirs.hung_paths(&self.node);
+        let slow = log_dirs.slow_paths(&self.node);
         let directories = absent
             .chain(unusable)
             .chain(hung.iter().map(|path| ("hung", path)))
+            .chain(slow.iter().map(|path| ("slow", path)))
             .map(|(state, path)| format!("has the {state} log directory {}", path.display()));
         let journals = log_dirs.health.corrupt_journals();
         let journal = journals.first().map(|first| {

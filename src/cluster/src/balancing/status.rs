@@ -1,6 +1,6 @@
 //! The status of the whole cluster, from this broker's image and every live broker's report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::config::BrokerConfig;
@@ -105,7 +105,15 @@ impl Balancer {
             operations: Operations::of(&image, quorum.as_ref()),
             ..ClusterStatus::default()
         };
-        status.add_quorum(quorum.as_ref());
+        if self.node.quorum.is_left_behind() {
+            let problem = format!(
+                "this status is out of date, because the metadata log of broker {} hangs; ask another broker",
+                self.node.id()
+            );
+            status.note(ClusterHealth::Degraded, problem);
+        } else {
+            status.add_quorum(quorum.as_ref(), &self.hung_voters());
+        }
         status.add_hung_controllers(&self.node.quorum.hung_controllers(), &reports);
         status.add_brokers(&image, &reports);
         status.add_partitions(&image, &self.node.config());
@@ -156,7 +164,7 @@ impl ClusterStatus {
         self.problems.push(problem);
     }
 
-    fn add_quorum(&mut self, quorum: Option<&QuorumDescription>) {
+    fn add_quorum(&mut self, quorum: Option<&QuorumDescription>, hung: &BTreeSet<i32>) {
         let Some(quorum) = quorum else {
             let problem = "the metadata quorum has no leader, so this status may be out of date";
             return self.note(ClusterHealth::Unavailable, problem.to_owned());
@@ -168,10 +176,18 @@ impl ClusterStatus {
         let mut voters: Vec<_> = voters.collect();
         voters.sort_by_key(|voter| voter.id);
         let unreachable: Vec<_> = voters.iter().filter(|voter| !voter.reachable).collect();
-        let health = if unreachable.len() >= voters.len().div_ceil(2) {
-            ClusterHealth::Unavailable
-        } else {
+        let working = voters
+            .iter()
+            .filter(|voter| voter.reachable && !hung.contains(&voter.id));
+        let has_majority = working.count() > voters.len() / 2;
+        if !has_majority && voters.iter().any(|voter| hung.contains(&voter.id)) {
+            let problem = "no majority of the controllers can write its metadata log";
+            self.note(ClusterHealth::Unavailable, problem.to_owned());
+        }
+        let health = if has_majority {
             ClusterHealth::Degraded
+        } else {
+            ClusterHealth::Unavailable
         };
         for voter in unreachable {
             self.note(health, format!("voter {} is unreachable", voter.id));

@@ -61,13 +61,30 @@ impl Balancer {
             Ok::<_, BalancingError>((quorum, self.confirmed_image().await?))
         };
         match facts.await {
-            Ok((quorum, image)) => evaluate_stop(&image, &quorum, &self.node.config(), node, rule),
+            Ok((quorum, image)) => evaluate_stop(
+                &image,
+                &quorum,
+                &self.hung_voters(),
+                &self.node.config(),
+                node,
+                rule,
+            ),
             Err(error) => Some(StopVerdict::new(
                 node.0,
                 vec![error.to_string()],
                 Vec::new(),
             )),
         }
+    }
+
+    /// The controllers whose metadata log hangs. They send heartbeats, but cannot help to commit.
+    pub(super) fn hung_voters(&self) -> BTreeSet<i32> {
+        let quorum = &self.node.quorum;
+        let own = quorum
+            .slow_disk()
+            .filter(|disk| disk.is_hung)
+            .map(|_| self.node.id());
+        quorum.hung_controllers().into_keys().chain(own).collect()
     }
 
     /// Every member that is reachable in the result has sent a heartbeat since the call. So a node
@@ -95,6 +112,7 @@ fn members(quorum: &QuorumDescription) -> impl Iterator<Item = &MemberProgress> 
 fn evaluate_stop(
     image: &ClusterImage,
     quorum: &QuorumDescription,
+    hung: &BTreeSet<i32>,
     config: &BrokerConfig,
     node: BrokerId,
     rule: StopRule,
@@ -114,7 +132,7 @@ fn evaluate_stop(
         obstacles: Vec::new(),
         warnings: Vec::new(),
     };
-    check.check_quorum(quorum);
+    check.check_quorum(quorum, hung);
     check.check_partitions(image, config);
     if rule == StopRule::Alone {
         check.check_other_brokers(image);
@@ -132,9 +150,10 @@ struct StopCheck {
 }
 
 impl StopCheck {
-    fn check_quorum(&mut self, quorum: &QuorumDescription) {
+    fn check_quorum(&mut self, quorum: &QuorumDescription, hung: &BTreeSet<i32>) {
         let is_current = |voter: &&MemberProgress| {
             is_reachable(quorum, voter)
+                && !hung.contains(&voter.node_id)
                 && quorum.high_watermark.saturating_sub(voter.log_end_offset) <= MAX_VOTER_LAG
         };
         let others = quorum.voters.iter().filter(|v| v.node_id != self.node.0);

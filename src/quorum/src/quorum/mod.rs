@@ -183,7 +183,7 @@ impl Quorum {
 
     /// Whether this process is the active controller.
     pub fn is_active_controller(&self) -> bool {
-        self.node.leads()
+        self.node.leads() && !self.node.is_left_behind()
     }
 
     /// The leader's description of all members.

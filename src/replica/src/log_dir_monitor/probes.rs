@@ -171,13 +171,17 @@ fn on_directory<F: FnOnce(&LogDir)>(
 
 fn log_change(path: &Path, earlier: DiskState, state: DiskState) {
     let directory = path.display();
-    match (earlier == DiskState::Hung, state == DiskState::Hung) {
-        (false, true) => {
+    match (earlier, state) {
+        _ if earlier == state => {}
+        (_, DiskState::Hung) => {
             tracing::warn!(%directory, "the log directory hangs; replicas resign where healthy ones can continue (strandline.log.dir.hang.timeout.ms)");
         }
-        (true, false) => {
+        (DiskState::Hung, _) => {
             tracing::info!(%directory, "the log directory responds again; replicas return if it stays healthy");
         }
-        _ => {}
+        (_, DiskState::Slow) => {
+            tracing::warn!(%directory, "the log directory is slow: a flush has taken half of strandline.log.dir.hang.timeout.ms");
+        }
+        (_, DiskState::Healthy) => tracing::info!(%directory, "the log directory is healthy again"),
     }
 }

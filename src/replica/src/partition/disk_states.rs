@@ -96,14 +96,25 @@ impl LogDirs {
     /// The directories that hang, with that of the metadata log.
     #[doc(hidden)]
     pub fn hung_paths(&self, node: &Node) -> Vec<PathBuf> {
-        let hung = self
+        self.paths_in(DiskState::Hung, node)
+    }
+
+    /// The same for the directories that are slow, or have hung recently.
+    #[doc(hidden)]
+    pub fn slow_paths(&self, node: &Node) -> Vec<PathBuf> {
+        let mut paths = self.paths_in(DiskState::Slow, node);
+        let hung = self.hung_paths(node);
+        paths.retain(|path| !hung.iter().any(|hung| path.starts_with(hung)));
+        paths
+    }
+
+    fn paths_in(&self, state: DiskState, node: &Node) -> Vec<PathBuf> {
+        let dirs = self
             .usable()
-            .filter(|(index, _)| self.health.disks.is_hung(*index));
-        let mut paths: Vec<_> = hung.map(|(_, dir)| dir.path.clone()).collect();
+            .filter(|(index, _)| self.health.disks.of(*index) == state);
+        let mut paths: Vec<_> = dirs.map(|(_, dir)| dir.path.clone()).collect();
         let metadata = &node.settings.metadata_dir;
-        if metadata_disk(node) == DiskState::Hung
-            && !paths.iter().any(|path| metadata.starts_with(path))
-        {
+        if metadata_disk(node) == state && !paths.iter().any(|path| metadata.starts_with(path)) {
             paths.push(metadata.clone());
         }
         paths

@@ -13,6 +13,8 @@ use strandline_api::Services;
 
 const HUNG: &str = "strandline_log_dir_hung";
 const HUNG_HELP: &str = "1 while a flush in a log directory, or of the metadata log, hangs.";
+const SLOW: &str = "strandline_log_dir_slow";
+const SLOW_HELP: &str = "1 while a log directory, or that of the metadata log, has recently had a slow flush or a hang.";
 
 /// A controller that is no broker has only the directory of its metadata log.
 pub(super) fn render_controller(page: &mut Page, quorum: &Quorum) {
@@ -20,6 +22,9 @@ pub(super) fn render_controller(page: &mut Page, quorum: &Quorum) {
     let is_hung = quorum.slow_disk().is_some_and(|disk| disk.is_hung);
     page.gauge(HUNG, HUNG_HELP)
         .sample(&[("dir", &path)], u8::from(is_hung));
+    let is_slow = quorum.slow_disk().is_some_and(|disk| !disk.is_hung);
+    page.gauge(SLOW, SLOW_HELP)
+        .sample(&[("dir", &path)], u8::from(is_slow));
 }
 
 pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Partition>]) {
@@ -53,14 +58,18 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     for dir in &log_dirs.absent {
         family.sample(&[("dir", &dir.path.display().to_string())], 1);
     }
-    let family = page.gauge(HUNG, HUNG_HELP);
-    let hung = log_dirs.hung_paths(&broker.node);
-    let paths = dirs.iter().map(|dir| &dir.path);
-    for path in paths.chain(&hung).collect::<BTreeSet<_>>() {
-        family.sample(
-            &[("dir", &path.display().to_string())],
-            u8::from(hung.contains(path)),
-        );
+    for (name, help, affected) in [
+        (HUNG, HUNG_HELP, log_dirs.hung_paths(&broker.node)),
+        (SLOW, SLOW_HELP, log_dirs.slow_paths(&broker.node)),
+    ] {
+        let family = page.gauge(name, help);
+        let paths = dirs.iter().map(|dir| &dir.path);
+        for path in paths.chain(&affected).collect::<BTreeSet<_>>() {
+            family.sample(
+                &[("dir", &path.display().to_string())],
+                u8::from(affected.contains(path)),
+            );
+        }
     }
     let name = "strandline_log_corrupt_segments";
     let help = "Local segments with a corrupt batch that is not repaired yet.";

@@ -10,6 +10,7 @@ use super::*;
 struct Cluster {
     image: ClusterImage,
     quorum: QuorumDescription,
+    hung: BTreeSet<i32>,
     config: BrokerConfig,
 }
 
@@ -58,6 +59,7 @@ impl Cluster {
         Self {
             image,
             quorum,
+            hung: BTreeSet::new(),
             config,
         }
     }
@@ -89,6 +91,7 @@ impl Cluster {
         evaluate_stop(
             &self.image,
             &self.quorum,
+            &self.hung,
             &self.config,
             BrokerId(node),
             rule,
@@ -206,4 +209,16 @@ fn a_node_stops_alone_only_while_every_other_is_up_and_in_sync() {
 #[test]
 fn an_unknown_node_has_no_verdict() {
     assert_eq!(Cluster::new(3, 2).check_stop(6, StopRule::Available), None);
+}
+
+#[test]
+fn a_voter_whose_metadata_log_hangs_is_no_part_of_the_majority() {
+    let mut cluster = Cluster::new(3, 1);
+    assert_eq!(cluster.text(2, StopRule::Available), "ok");
+    cluster.hung.insert(3);
+    assert_eq!(
+        cluster.text(2, StopRule::Available),
+        "the metadata quorum would lose its majority; voters that are down or behind: 3"
+    );
+    assert_eq!(cluster.text(3, StopRule::Available), "ok");
 }
