@@ -2,12 +2,14 @@
 
 mod commands;
 mod http_get;
+mod log_writer;
 mod logging;
 #[cfg(test)]
 mod reference;
 mod service_manager;
 mod stop_signal;
 mod values;
+mod watchdog;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -240,7 +242,8 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     }
     let matches = command_line(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if matches!(arguments.command, Command::Dev(_) | Command::Server { .. }) {
+    let has_broker = matches!(arguments.command, Command::Dev(_) | Command::Server { .. });
+    if has_broker {
         strandline_platform::retain_freed_buffers();
     }
     let serves = match &arguments.command {
@@ -258,7 +261,14 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         } => logging::ERROR_LEVELS,
         _ => logging::DEFAULT_LEVELS,
     };
-    logging::start(arguments.log_json, levels);
+    let writer = match has_broker
+        .then(|| log_writer::LogWriter::start(std::io::stderr()))
+        .transpose()
+    {
+        Ok(writer) => writer,
+        Err(error) => return failed(&format!("no thread for the log: {error}")),
+    };
+    logging::start(arguments.log_json, levels, writer.clone());
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .expect("no other provider was installed before");
@@ -281,9 +291,15 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&format!("no runtime: {error}")),
     };
+    if has_broker && let Err(error) = watchdog::start(runtime.handle().clone()) {
+        return failed(&format!("no runtime: {error}"));
+    }
     let result = runtime.block_on(run(arguments.command, signal, version));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
+    if let Some(writer) = writer {
+        writer.drain(THREADS_TO_END);
+    }
     result.unwrap_or_else(|message| failed(&message))
 }
 

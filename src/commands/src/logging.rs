@@ -2,14 +2,18 @@
 //! `kafka-configs --entity-type broker-loggers`.
 
 use std::io::IsTerminal;
+use std::sync::Arc;
 
 use strandline_broker::log_levels::{self, with_moved_modules};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt, reload};
+
+use crate::log_writer::LogWriter;
 
 // openraft logs every attempt to reach a member that is down as an error; the quorum logs the events that matter.
 // The object store's client logs each attempt; its callers log the calls that fail in the end.
@@ -28,7 +32,8 @@ const PARTS: &[&str] = &[
     "tokio",
 ];
 
-pub fn start(json: bool, default: &str) {
+/// Without a `writer`, each thread writes its own lines.
+pub fn start(json: bool, default: &str, writer: Option<Arc<LogWriter>>) {
     let wanted = std::env::var("STRANDLINE_LOG").unwrap_or_default();
     let levels = match mistake(&wanted) {
         None => with_defaults(&wanted, default),
@@ -40,7 +45,8 @@ pub fn start(json: bool, default: &str) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(with_moved_modules(&levels)));
     let registry = tracing_subscriber::registry().with(filter);
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
+    let writer = writer.map_or_else(|| BoxMakeWriter::new(std::io::stderr), BoxMakeWriter::new);
+    let lines = fmt::layer().with_writer(writer).with_ansi(colours);
     if json {
         registry.with(lines.json()).init();
     } else {

@@ -133,7 +133,8 @@ impl Broker {
         self.lifecycle.lost().await
     }
 
-    pub async fn shutdown(self) {
+    /// Returns whether the logs were closed in time.
+    pub async fn shutdown(self) -> bool {
         let components = &self.components;
         let services = components.handler.services();
         flush_audit(services).await;
@@ -159,6 +160,8 @@ impl Broker {
             let reads = tier.reader.cache.shutdown();
             within(stop::COLD_READS, "remote reads", reads).await;
         }
-        within(stop::LOGS, "logs", services.partitions.shutdown()).await;
+        within(stop::LOGS, "logs", services.partitions.shutdown())
+            .await
+            .is_some()
     }
 }

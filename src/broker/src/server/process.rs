@@ -153,11 +153,19 @@ impl Server {
     /// Stops cleanly: other brokers take over the leaderships, and no acknowledged record needs recovery at the next
     /// start.
     pub async fn shutdown(self) {
-        if let Some(broker) = self.broker {
-            broker.shutdown().await;
-        }
+        self.try_shutdown().await;
+    }
+
+    /// As [`Self::shutdown`]. Returns whether the logs and the metadata log were closed in time.
+    #[doc(hidden)]
+    pub async fn try_shutdown(self) -> bool {
+        let has_closed_logs = match self.broker {
+            Some(broker) => broker.shutdown().await,
+            None => true,
+        };
         self.tasks.stop().await;
-        within(stop::QUORUM, "the metadata log", self.quorum.shutdown()).await;
+        let closing = within(stop::QUORUM, "the metadata log", self.quorum.shutdown());
+        closing.await.is_some() && has_closed_logs
     }
 }
 

@@ -181,7 +181,9 @@ async fn serve(server: Server, stop: CancellationToken) -> Result<(), String> {
     }
     tracing::info!("stopping");
     service_manager::tell("STOPPING=1");
-    server.shutdown().await;
+    if !server.try_shutdown().await {
+        return Err("stopped before the logs were closed, because a disk hangs or is slow; the next start recovers them".into());
+    }
     tracing::info!("stopped cleanly");
     Ok(())
 }
