@@ -297,10 +297,16 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     let result = runtime.block_on(run(arguments.command, signal, version));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
-    if let Some(writer) = writer {
-        writer.drain(THREADS_TO_END);
-    }
-    result.unwrap_or_else(|message| failed(&message))
+    let Some(writer) = writer else {
+        return result.unwrap_or_else(|message| failed(&message));
+    };
+    // Standard error may block, and the process must still end.
+    let code = result.unwrap_or_else(|message| {
+        let _ = (&*writer).write_all(format!("strandline: {message}\n").as_bytes());
+        ExitCode::FAILURE
+    });
+    writer.drain(THREADS_TO_END);
+    code
 }
 
 fn command_line(version: &'static str) -> clap::Command {

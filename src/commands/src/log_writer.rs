@@ -15,7 +15,7 @@ const MAX_WAIT: Duration = Duration::from_millis(100);
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
-pub struct LogWriter {
+pub(crate) struct LogWriter {
     state: Mutex<State>,
     queued: Condvar,
     written: Condvar,
@@ -32,7 +32,7 @@ struct State {
 }
 
 impl LogWriter {
-    pub fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
+    pub(crate) fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
         let writer = Arc::new(Self::default());
         let shared = writer.clone();
         let thread = std::thread::Builder::new().name("log-writer".into());
@@ -42,7 +42,7 @@ impl LogWriter {
     }
 
     /// Waits for the queued lines, before the process ends.
-    pub fn drain(&self, limit: Duration) {
+    pub(crate) fn drain(&self, limit: Duration) {
         let is_behind = |state: &mut State| state.written_bytes < state.queued_bytes;
         self.written
             .wait_while_for(&mut self.state.lock(), is_behind, limit);

@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
     clippy::disallowed_methods,
     reason = "the thread ends with the process, and its tasks are empty"
 )]
-pub fn start(runtime: Handle) -> io::Result<()> {
+pub(crate) fn start(runtime: Handle) -> io::Result<()> {
     let wake = move || {
         loop {
             std::thread::sleep(INTERVAL);

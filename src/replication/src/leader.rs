@@ -373,7 +373,7 @@ impl LeaderState {
     /// Whether replica `id` may join the ISR: the metadata knows its incarnation, it may lead, and
     /// it has every committed record and every record from before this leader (KIP-841, KIP-903).
     /// Its log start offset must not be lower than the leader's, or its election would bring
-    /// deleted records back. It must have fetched since it left the ISR, because a silent follower
+    /// deleted records back. The replica must have fetched since it left the ISR, because a silent follower
     /// of an idle partition has every record too.
     fn may_join(&self, id: BrokerId) -> bool {
         let Some(replica) = self.leadership.replicas.iter().find(|r| r.id == id) else {

@@ -14,7 +14,8 @@ impl Observation {
         // An upload also waits for the log cleaner and for disk space, which change unobserved.
         let awaits_upload = self.replica.role != Role::Follower
             && self.first_uncopied_offset() < self.replica.active_base_offset;
-        if awaits_upload || self.is_being_rewritten || !self.owns_prefix {
+        let is_paused = !self.owns_prefix || self.image.recovery().pauses_retention();
+        if awaits_upload || self.is_being_rewritten || is_paused {
             return false;
         }
         let steps = Step::ALL.into_iter().filter(|step| *step != Step::Roll);

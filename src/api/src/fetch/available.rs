@@ -1,14 +1,12 @@
 //! Counts the bytes that a response could have now, without reading them. A fetch that waits for
 //! `min.bytes` then reads its records only once.
 
-use strandline_log::without_disk_wait;
-
 use super::reader::Reader;
 use super::reading::{Reading, Throttled};
 
 /// The bytes of local records that the readings would give within `limit`, counted up to `wanted`.
 /// Any remote records count as enough.
-pub(super) fn available(
+pub(super) async fn available(
     readings: &[&Reading],
     reader: &Reader,
     limit: usize,
@@ -37,12 +35,11 @@ pub(super) fn available(
         if wanted == 1 {
             return 1;
         }
-        let lookup = || view.slice(offset, most.min(limit), reader.limit(&view));
-        found += match without_disk_wait(lookup) {
-            Some(Ok(Some(slice))) => slice.length,
-            Some(Ok(None)) => 0,
-            // The read waits for the disk, or finds the error and tells the client.
-            Some(Err(_)) | None => return wanted,
+        let lookup = partition.slice(&view, offset, most.min(limit), reader.limit(&view));
+        found += match Box::pin(lookup).await {
+            Ok(slice) => slice.map_or(0, |slice| slice.length),
+            // The read finds the error too, and tells the client.
+            Err(_) => return wanted,
         };
     }
     found

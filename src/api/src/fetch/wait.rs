@@ -90,7 +90,7 @@ pub(super) async fn collect(
             && !call.services.node.stopping.is_cancelled();
         let seen: Vec<&Reading> = all.values().collect();
         let has_news = seen.iter().any(|reading| reading.is_complete());
-        let found = available(&seen, reader, limit, min_bytes);
+        let found = available(&seen, reader, limit, min_bytes).await;
         // Remote records may have arrived for any partition.
         if more_are_left && !has_news && (has_remote || found < min_bytes.max(1)) {
             behind = last;

@@ -132,7 +132,8 @@ impl Session {
     /// The partitions to look at now, in their order, from behind one of them if it is given; and whether more are left behind these.
     pub fn visits(&mut self, behind: Option<u64>) -> (Vec<Visit>, bool) {
         let busy = self.watch.take();
-        let interval = LOOK_AT_ALL.max(LOOK_AT_ALL_PER_PARTITION * self.slots.len() as u32);
+        let interval =
+            LOOK_AT_ALL.max(LOOK_AT_ALL_PER_PARTITION.saturating_mul(self.slots.len() as u32));
         let is_due = |at: Instant| at.elapsed() >= interval;
         let looks_at_all = self.looked_at_all.is_none_or(is_due);
         let numbers: Vec<u32> = if looks_at_all {
@@ -181,5 +182,40 @@ impl Session {
     pub fn settle(&mut self, number: u32, busy: bool) {
         let is_here = self.slots.contains_key(&number);
         self.watch.settle(number, busy && is_here);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_idle_session_visits_its_partitions_less_often() {
+        for (partitions, seconds, visited) in [(250, 5, 250), (2500, 5, 0), (2500, 50, 2500)] {
+            let mut session = Session::new(true, Interest::Appended);
+            let topic = TopicKey::Id(uuid::Uuid::nil());
+            for partition in 0..partitions {
+                session.ask(
+                    &topic,
+                    FetchPartition {
+                        partition,
+                        current_leader_epoch: -1,
+                        fetch_offset: 0,
+                        last_fetched_epoch: -1,
+                        log_start_offset: 0,
+                        max_bytes: 1,
+                    },
+                );
+            }
+            for visit in session.visits(None).0 {
+                session.settle(visit.slot, false);
+            }
+            session.looked_at_all = Instant::now().checked_sub(Duration::from_secs(seconds));
+            assert_eq!(
+                session.visits(None).0.len(),
+                visited,
+                "{partitions} after {seconds} s"
+            );
+        }
     }
 }

@@ -210,10 +210,13 @@ fn an_append_that_counts_as_in_memory_changes_no_file() {
     };
     let mut counts = BTreeMap::<_, u32>::new();
     for number in 0..2000 {
-        let log = &mut directory.logs[0];
         if number % 700 == 699 {
-            log.seal_active().unwrap();
+            directory.logs[0].seal_active().unwrap();
+            assert!(!directory.logs[0].appends_in_memory([batch(1, 1000).header].into_iter()));
+            directory.produce(1);
+            directory.produce(1);
         }
+        let log = &mut directory.logs[0];
         let next = batch([1, 20, 100, 5, 2000][number % 5], 1000 + number as i64);
         let in_memory = log.appends_in_memory([next.header].into_iter());
         let before = lengths(log);

@@ -24,7 +24,7 @@ impl<K: Hash + Eq + Clone> BackOff<K> {
         self.failed.get(key).is_none_or(|(_, at)| *at <= now)
     }
 
-    pub fn contains(&self, key: &K) -> bool {
+    pub(crate) fn contains(&self, key: &K) -> bool {
         self.failed.contains_key(key)
     }
 

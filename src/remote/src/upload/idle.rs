@@ -65,13 +65,7 @@ impl IdleReplicas {
         changed: &[Arc<Partition>],
         now_ms: TimestampMs,
     ) {
-        let shared = |image: &ClusterImage| {
-            (
-                image.feature_level(STRANDLINE_VERSION),
-                image.recovery().pauses_retention(),
-            )
-        };
-        if shared(&image) != shared(&self.image) {
+        if image.feature_level(STRANDLINE_VERSION) != self.image.feature_level(STRANDLINE_VERSION) {
             self.clear();
         }
         self.image = image;

@@ -72,12 +72,16 @@ impl Fetcher {
 
     /// Sends one fetch and handles its response.
     async fn round(&mut self, connection: &mut Option<Connection>) -> Result<(), ClientError> {
-        if connection.as_ref().is_some_and(Connection::is_old) {
+        let broker_epoch = Some(self.parts.node.broker_epoch());
+        if connection.as_ref().is_some_and(Connection::is_old)
+            || self.session.broker_epoch != broker_epoch
+        {
             *connection = None;
         }
         if connection.is_none() {
             self.session = Session {
                 all_changed: true,
+                broker_epoch,
                 ..Session::default()
             };
         }

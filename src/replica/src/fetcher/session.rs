@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use strandline_replication::fetch::FetchPosition;
-use strandline_types::TopicIdPartition;
+use strandline_types::{BrokerEpoch, TopicIdPartition};
 
 /// The state of this fetch session, as the leader knows it.
 #[derive(Default)]
@@ -11,6 +11,8 @@ pub(super) struct Session {
     pub id: i32,
     /// 0 begins a session.
     pub epoch: i32,
+    /// Of this broker, when the session began. The leader records it only with a position.
+    pub broker_epoch: Option<BrokerEpoch>,
     pub sent: HashMap<TopicIdPartition, FetchPosition>,
     /// Partitions whose positions may have changed since.
     pub changed: HashSet<TopicIdPartition>,

@@ -138,6 +138,7 @@ impl LogDirMonitor {
                 let difference = match table.get(&topic.name, *number) {
                     Some(replica) => self.difference(replica, state, is_healthy),
                     None if self.partitions.is_being_created(id) => None,
+                    None if self.partitions.get(&topic.name, *number).is_some() => None,
                     None => report_for(own, state, ReplicaHealth::Offline),
                 };
                 if let Some(difference) = difference {

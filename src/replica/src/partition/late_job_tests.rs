@@ -13,7 +13,7 @@ use super::table_tests::{Node, create, id, paths, state};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-fn topic(number: u128, name: &str) -> Vec<MetadataRecord> {
+pub(super) fn topic(number: u128, name: &str) -> Vec<MetadataRecord> {
     let name = name.into();
     vec![
         MetadataRecord::Topic {

@@ -234,3 +234,31 @@ async fn a_replica_that_switches_to_a_hung_directory_counts_as_hung() {
     assert!(!partition.is_on_hung_disk());
     node.manager.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_that_opens_a_file_leaves_the_thread_of_its_sender() {
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    let partition = node.get().unwrap();
+    // The directories take turns, and each has one append thread, which the neighbour occupies.
+    node.apply(super::late_job_tests::topic(2, "u")).await;
+    node.apply(super::late_job_tests::topic(3, "v")).await;
+    let neighbour = node.manager.get("v", 0).unwrap();
+    assert_eq!(neighbour.log_dir(), partition.log_dir());
+    let (release, released) = oneshot::channel::<()>();
+    let (begin, began) = oneshot::channel();
+    let task = move |_: &mut super::OwnedPartition| {
+        begin.send(()).unwrap();
+        released.blocking_recv().unwrap_err();
+    };
+    neighbour
+        .mailbox
+        .enqueue(Message::RunInMemory(Box::new(task)));
+    began.await.unwrap();
+
+    let reply = partition.append(batch(), Acks::All).await.unwrap();
+    assert_eq!(partition.view().log_end_offset, 0);
+    drop(release);
+    assert!(reply.await.unwrap().results[0].is_ok());
+    node.manager.shutdown().await;
+}

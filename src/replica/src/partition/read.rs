@@ -144,7 +144,7 @@ fn first_offset(bytes: &[u8]) -> i64 {
         .map_or(-1, |first| i64::from_be_bytes(*first))
 }
 
-/// The bytes of a slice if the page cache has them all, and otherwise a blocking read. That read
+/// The bytes of a slice if the page cache has them all, and otherwise a blocking read, which
 /// takes its buffer only when it runs, so the reads that queue for a hung disk hold no memory.
 fn read_cached(slice: LogSlice) -> Result<Bytes, impl FnOnce() -> Result<Bytes, LogError> + Send> {
     let (length, position) = (slice.length, slice.position);

@@ -295,7 +295,6 @@ impl PartitionManager {
         opened.extend(self.open_by_directory(to_open, &broker).await);
         let new: Vec<_> = opened.iter().map(|(p, _)| p.clone()).collect();
         for (partition, state) in opened {
-            self.postponed.lock().remove(&partition.id());
             to_assign.push((
                 partition.clone(),
                 self.assignment(&image, &partition, &state),
@@ -316,6 +315,10 @@ impl PartitionManager {
             table = Arc::new(Table::clone(&table));
         }
         self.table.store(table);
+        // In this order, so that the report of log directories misses no replica.
+        for partition in &new {
+            self.postponed.lock().remove(&partition.id());
+        }
         self.note_late_jobs();
         self.resume_moves(&new);
         for partition in ended
