@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from confluent_kafka import Producer
-from machine import STRANDLINE, Machine, Node, drop, sh, store_properties, wait_for
+from machine import STRANDLINE, Machine, Node, drop, page, sh, store_properties, wait_for
 
 CASES = {}
 NO_CACHE = "strandline.remote.cache.bytes=0\nstrandline.remote.cache.memory.bytes=0\n"
@@ -299,6 +299,45 @@ def data_of_the_last_release_at_the_variables_endpoint_is_reported(machine):
     assert re.search(r"127.0.0.1:9000.*127.0.0.1:9001 \(AWS_ENDPOINT_URL_S3\)", node.log())
     node.config.write_text(node.config.read_text().replace(":9000", ":9001"))
     assert node.start().read("t", len(values)) == values
+
+
+def write_large(node, topic, partition, values):
+    """The records are too large for a write buffer."""
+    producer, errors = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "log_level": 0}), []
+    for value in values:
+        producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(60) == 0 and not any(errors), errors
+
+
+@case
+def frozen_file_system(machine):
+    """Writes hang too, and so do the log lines of the broker."""
+    disk = machine.directory / "disk"
+    sh(f"mkdir {disk} && truncate -s 2G {disk}.img && mkfs.ext4 -q {disk}.img && mount -o loop {disk}.img {disk}")
+    shared = "min.insync.replicas=2\nauto.leader.rebalance.enable=false\n"
+    own = [f"log.dirs={machine.directory}/node1/logs,{disk}/logs\nstrandline.log.dir.reserved.bytes=0", "", ""]
+    nodes = [machine.node(number, shared + own[number - 1], voters=(1, 2, 3)) for number in (1, 2, 3)]
+    (disk / "log").touch()
+    (nodes[0].directory / "log").symlink_to(disk / "log")
+    for node in nodes:
+        node.launch()
+    wait_for("a cluster", lambda: all(node.status() == '{"status":"ready"}' for node in nodes))
+    nodes[0].create_topic("t", "--replica-assignment 1:2:3,1:2:3")
+    wait_for("the replica on the disk", lambda: list(disk.glob("logs/t-*")))
+    values = [f"{number} ".encode().ljust(20_000, b"x") for number in range(10)]
+    for partition in (0, 1):
+        write_large(nodes[1], "t", partition, values[:5])
+    sh(f"fsfreeze --freeze {disk}")
+    try:
+        for partition in (0, 1):
+            write_large(nodes[1], "t", partition, values[5:])
+        assert f'strandline_log_dir_hung{{dir="{disk}/logs"}} 1' in page("http://127.0.0.1:9641/metrics")
+        leaders = re.findall(r"Leader: (\d)", sh(f"{STRANDLINE} kafka-topics --bootstrap-server {nodes[1].address} --describe --topic t"))
+        assert [leader == "1" for leader in leaders] == [not (disk / f"logs/t-{partition}").exists() for partition in (0, 1)]
+    finally:
+        sh(f"fsfreeze --unfreeze {disk}")
+    assert nodes[1].read("t", len(values), 2) == values
+    wait_for("the warning", lambda: "the log directory hangs" in nodes[0].log())
 
 
 def main(directory, name):

@@ -305,7 +305,7 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         let _ = (&*writer).write_all(format!("strandline: {message}\n").as_bytes());
         ExitCode::FAILURE
     });
-    writer.drain(THREADS_TO_END);
+    writer.wait_until_written(THREADS_TO_END);
     code
 }
 

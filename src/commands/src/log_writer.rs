@@ -42,7 +42,7 @@ impl LogWriter {
     }
 
     /// Waits for the queued lines, before the process ends.
-    pub(crate) fn drain(&self, limit: Duration) {
+    pub(crate) fn wait_until_written(&self, limit: Duration) {
         let is_behind = |state: &mut State| state.written_bytes < state.queued_bytes;
         self.written
             .wait_while_for(&mut self.state.lock(), is_behind, limit);
@@ -127,7 +127,7 @@ mod tests {
             numbers.push(bytes[0]);
         }
         assert!(numbers.starts_with(&[0, 1, 2, 3]) && numbers.is_sorted());
-        writer.drain(Duration::from_secs(60));
+        writer.wait_until_written(Duration::from_secs(60));
         assert!(!writer.state.lock().is_stalled);
     }
 }
