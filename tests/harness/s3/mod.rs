@@ -456,7 +456,7 @@ impl Store {
             },
             (&Method::POST, Some(id), None) => match self.uploads.remove(id) {
                 Some((key, parts)) => {
-                    let whole: Vec<u8> = parts.into_values().flatten().collect();
+                    let whole: Vec<u8> = parts.into_values().collect::<Vec<_>>().concat();
                     self.objects.insert(key, whole.into());
                     "<CompleteMultipartUploadResult><ETag>\"x\"</ETag></CompleteMultipartUploadResult>".into_response()
                 }
