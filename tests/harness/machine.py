@@ -154,7 +154,9 @@ class Node:
         return (self.directory / "log").read_bytes()[self.log_start :].decode()
 
     def threads(self):
-        return [path.read_text().strip() for path in Path(f"/proc/{self.process.pid}/task").glob("*/comm")]
+        """The names, in the order in which the threads have started."""
+        paths = sorted(Path(f"/proc/{self.process.pid}/task").glob("*/comm"), key=lambda path: int(path.parent.name))
+        return [path.read_text().strip() for path in paths]
 
     def create_topic(self, topic, options=""):
         sh(f"{STRANDLINE} kafka-topics --bootstrap-server {self.address} --create --topic {topic} {options}")

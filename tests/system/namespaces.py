@@ -252,7 +252,7 @@ def read_only_root(machine):
 @case
 def defaults_follow_the_cgroup(machine):
     assert len(os.sched_getaffinity(0)) > 1, "the quota must be lower than the machine's CPUs"
-    node = machine.node(properties="strandline.group.memory.bytes=100000000\nnum.io.threads=1")
+    node = machine.node(properties="strandline.group.memory.bytes=100000000")
     unlimited = node.start().threads()
     node.stop()
     files = {"groups": "0::/\n", "cgroup.controllers": "cpu memory\n", "cpu.max": "50000 100000\n", "memory.max": f"{720 << 20}\n"}
@@ -264,9 +264,10 @@ def defaults_follow_the_cgroup(machine):
     assert f"strandline.remote.cache.memory.bytes={64 << 20} (default for the memory limit)" in checked
     assert "strandline.group.memory.bytes=100000000 (file)" in checked
     limited = node.start().threads()
-    for prefix in ("tokio-", "shard"):
-        counts = [sum(name.startswith(prefix) for name in names) for names in (limited, unlimited)]
-        assert 0 < counts[0] < counts[1], (prefix, limited, unlimited)
+    # Tokio's blocking threads have the name of the network threads, but start after the watchdog.
+    network = [sum(name.startswith("tokio-") for name in names[: names.index("watchdog")]) for names in (limited, unlimited)]
+    append = [names.count("shard") for names in (limited, unlimited)]
+    assert 0 < network[0] < network[1] and 0 < append[0] < append[1], (limited, unlimited)
     describe = f"{STRANDLINE} kafka-configs --bootstrap-server {node.address} --describe --all --entity-type brokers --entity-name 1"
     assert f"queued.max.request.bytes={40 << 20} " in sh(describe)
 
