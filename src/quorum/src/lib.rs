@@ -60,9 +60,9 @@ mod voters;
 
 pub use bootstrap::bootstrap;
 pub use connection::PREFACE;
+pub use guard::{AuthenticatedPeer, CurrentImage, PeerAccess};
 #[doc(hidden)]
-pub use guard::{AuthenticatedPeer, ConnectionGuard, SecuredConnection};
-pub use guard::{CurrentImage, PeerAccess};
+pub use guard::{ConnectionGuard, SecuredConnection};
 #[doc(hidden)]
 pub use heartbeat::SlowDisk;
 pub use migration::Migration;
