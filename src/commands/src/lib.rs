@@ -4,6 +4,7 @@ mod commands;
 mod http_get;
 mod log_writer;
 mod logging;
+mod panic_deadline;
 #[cfg(test)]
 mod reference;
 mod service_manager;
@@ -228,6 +229,12 @@ enum TierCommand {
     },
 }
 
+impl Command {
+    fn has_broker(&self) -> bool {
+        matches!(self, Self::Dev(_) | Self::Server { .. })
+    }
+}
+
 /// Tokio's default. All log directories share these threads, which start on demand. With Kafka's
 /// `num.io.threads=8`, the calls that wait for one hung disk could take them all.
 const MIN_BLOCKING_THREADS: usize = 512;
@@ -242,7 +249,7 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     }
     let matches = command_line(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let has_broker = matches!(arguments.command, Command::Dev(_) | Command::Server { .. });
+    let has_broker = arguments.command.has_broker();
     if has_broker {
         strandline_platform::retain_freed_buffers();
     }
@@ -269,11 +276,31 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         Err(error) => return failed(&format!("no thread for the log: {error}")),
     };
     logging::start(arguments.log_json, levels, writer.clone());
+    if has_broker && cfg!(panic = "abort") {
+        panic_deadline::install(THREADS_TO_END);
+    }
+    // Standard error may block, and the process must still end.
+    let code = run_on_runtime(arguments.command, signal, version, |message| {
+        log_writer::write_message(writer.as_deref(), message);
+        ExitCode::FAILURE
+    });
+    if let Some(writer) = writer {
+        writer.wait_until_written(THREADS_TO_END);
+    }
+    code
+}
+
+fn run_on_runtime(
+    command: Command,
+    signal: Option<StopSignal>,
+    version: &'static str,
+    failed: impl Fn(&str) -> ExitCode,
+) -> ExitCode {
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .expect("no other provider was installed before");
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let threads = match &arguments.command {
+    let threads = match &command {
         Command::Server { config, overrides } => Threads::of_file(config, overrides),
         Command::Dev(dev) => Given::read(dev).map(|given| Threads::of(&given.values)),
         _ => Ok(Threads::default()),
@@ -291,22 +318,15 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return failed(&format!("no runtime: {error}")),
     };
-    if has_broker && let Err(error) = watchdog::start(runtime.handle().clone()) {
+    if command.has_broker()
+        && let Err(error) = watchdog::start(runtime.handle().clone())
+    {
         return failed(&format!("no runtime: {error}"));
     }
-    let result = runtime.block_on(run(arguments.command, signal, version));
+    let result = runtime.block_on(run(command, signal, version));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
-    let Some(writer) = writer else {
-        return result.unwrap_or_else(|message| failed(&message));
-    };
-    // Standard error may block, and the process must still end.
-    let code = result.unwrap_or_else(|message| {
-        let _ = (&*writer).write_all(format!("strandline: {message}\n").as_bytes());
-        ExitCode::FAILURE
-    });
-    writer.wait_until_written(THREADS_TO_END);
-    code
+    result.unwrap_or_else(|message| failed(&message))
 }
 
 fn command_line(version: &'static str) -> clap::Command {
@@ -359,7 +379,7 @@ fn end_quietly_without_reader() {
 }
 
 fn failed(message: &str) -> ExitCode {
-    eprintln!("strandline: {message}");
+    log_writer::write_message(None, message);
     ExitCode::FAILURE
 }
 

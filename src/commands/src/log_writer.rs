@@ -72,6 +72,14 @@ impl LogWriter {
     }
 }
 
+/// Writes a message that is no log line to standard error, through the writer if there is one.
+pub(crate) fn write_message(writer: Option<&LogWriter>, message: &str) {
+    match writer {
+        Some(mut writer) => drop(writer.write_all(format!("strandline: {message}\n").as_bytes())),
+        None => eprintln!("strandline: {message}"),
+    }
+}
+
 /// Each write is one whole line.
 impl Write for &LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {

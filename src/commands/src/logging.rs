@@ -13,7 +13,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt, reload};
 
-use crate::log_writer::LogWriter;
+use crate::log_writer::{LogWriter, write_message};
 
 // openraft logs every attempt to reach a member that is down as an error; the quorum logs the events that matter.
 // The object store's client logs each attempt; its callers log the calls that fail in the end.
@@ -38,7 +38,7 @@ pub fn start(json: bool, default: &str, writer: Option<Arc<LogWriter>>) {
     let levels = match mistake(&wanted) {
         None => with_defaults(&wanted, default),
         Some(mistake) => {
-            eprintln!("strandline: {mistake}; {default} is used");
+            write_message(writer.as_deref(), &format!("{mistake}; {default} is used"));
             default.to_owned()
         }
     };

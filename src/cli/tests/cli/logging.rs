@@ -1,6 +1,6 @@
 //! Spans: a log line names the connection, request, partition or upload that it concerns.
 
-use crate::node::{Node, eventually};
+use crate::node::{BINARY, Node, eventually};
 
 #[test]
 fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
@@ -70,4 +70,23 @@ fn a_replica_is_named_after_the_level_was_raised() {
     run("kafka-configs --alter --broker-logger 1 --add-config strandline_broker=TRACE").unwrap();
     run(produce).unwrap();
     node.wait_for_log("replica{partition=t-0}");
+}
+
+#[test]
+fn a_start_that_fails_ends_although_standard_error_blocks() {
+    use std::io::Write;
+
+    let (_unread, mut full) = std::os::unix::net::UnixStream::pair().unwrap();
+    full.set_nonblocking(true).unwrap();
+    while full.write(&[0; 4096]).is_ok() {}
+    full.set_nonblocking(false).unwrap();
+    let mut server = std::process::Command::new(BINARY)
+        .arg("server")
+        .arg(Node::new().path("missing.properties"))
+        .env("STRANDLINE_LOG", "strandline=loud")
+        .stderr(std::os::fd::OwnedFd::from(full))
+        .spawn()
+        .unwrap();
+    eventually("the process ends", || server.try_wait().unwrap());
+    assert_eq!(server.wait().unwrap().code(), Some(1));
 }
