@@ -240,8 +240,19 @@ impl TestCluster {
         self.resume(id).await;
     }
 
-    /// Stops a node cleanly.
+    /// Stops a node cleanly. If it is the active controller, waits until the others have seen its
+    /// connections end, because a command that they send before that has an unknown outcome.
     pub async fn stop(&mut self, id: i32) {
+        self.shut_down(id).await;
+        eventually("no node sends commands to the stopped one", || async {
+            let mut others = self.running.values().map(Server::quorum);
+            let sends = others.any(|other| other.leader().0 == id && other.is_connected_to(id));
+            (!sends).then_some(())
+        })
+        .await;
+    }
+
+    async fn shut_down(&mut self, id: i32) {
         let server = self.running.remove(&id).expect("the node runs");
         server.shutdown().await;
     }
@@ -278,7 +289,7 @@ impl TestCluster {
     pub async fn stop_all(&mut self) {
         for id in self.ids() {
             if self.running.contains_key(&id) {
-                self.stop(id).await;
+                self.shut_down(id).await;
             }
         }
     }
@@ -289,7 +300,7 @@ impl TestCluster {
         let directories: Vec<_> = running.iter().map(|id| self.path(*id)).collect();
         let now = Moment::take(&directories);
         for id in running {
-            self.stop(id).await;
+            self.shut_down(id).await;
         }
         now.restore();
     }

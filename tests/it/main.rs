@@ -78,7 +78,7 @@ async fn delete_topic(address: &str, topic: &str) {
         .call(ApiKey::DeleteTopics, 6, &request)
         .await
         .unwrap();
-    assert_eq!(response.responses[0].error_code, 0);
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// All log directories of a broker, as `DescribeLogDirs` shows them.

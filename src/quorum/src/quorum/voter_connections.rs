@@ -57,6 +57,16 @@ impl Quorum {
         all
     }
 
+    /// Whether a request to a member with this `node.id` would be sent, over a connection that
+    /// either side has opened.
+    #[doc(hidden)]
+    pub fn is_connected_to(&self, node_id: i32) -> bool {
+        let membership = self.node.raft.metrics().borrow().membership_config.clone();
+        membership.membership().nodes().any(|(id, member)| {
+            member.node_id == node_id && self.node.peers.connection_to(*id).is_some()
+        })
+    }
+
     /// Voters that this process cannot reach, each with its address and the reason.
     pub fn missing_voters(&self) -> Vec<String> {
         let all = self.voter_connections().into_iter();
