@@ -1,20 +1,16 @@
 //! A fresh broker with a plaintext, a TLS and a SCRAM listener, and its figures.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use strandline_client::{Client, Connection};
 use strandline_security::authority::Authority;
-use strandline_security::sasl::scram::salted_password;
 use strandline_security::{ClientSecurity, Secret};
 use strandline_tests::{http_get, produce_of, within};
-use strandline_types::scram::ScramMechanism;
 use strandline_wire::{ApiKey, text};
 use tempfile::TempDir;
 
@@ -25,8 +21,6 @@ use crate::{Failure, memory};
 /// Short, so that the ids of a run become old enough to expire.
 pub const TRANSACTION_TIMEOUT_MS: i32 = 5000;
 const SECRET: &str = "a-secret-of-this-test-which-is-long-enough";
-const PASSWORD: &str = "alice-secret";
-const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 /// Linux counts CPU time in these units on every architecture.
 const TICK: Duration = Duration::from_millis(10);
 
@@ -42,17 +36,16 @@ pub struct Broker {
 
 fn endpoint(address: Option<&str>, protocol: &str) -> Result<Endpoint, Failure> {
     let authority = Authority::from_secret(&Secret::new(SECRET))?;
-    let login = format!("ScramLoginModule required username=\"alice\" password=\"{PASSWORD}\";");
+    let transport = protocol.trim_start_matches("SASL_");
     let security = ClientSecurity::from_properties(&|key| match key {
-        "security.protocol" => Some(protocol.to_owned()),
+        "security.protocol" => Some(transport.to_owned()),
         "ssl.truststore.certificates" => Some(authority.certificate().to_owned()),
-        "sasl.mechanism" => Some("SCRAM-SHA-256".into()),
-        "sasl.jaas.config" => Some(login.clone()),
         _ => None,
     })?;
     Ok(Endpoint {
         address: address.ok_or("a listener is missing")?.to_owned(),
         security: Arc::new(security),
+        needs_login: transport != protocol,
     })
 }
 
@@ -145,14 +138,7 @@ impl Broker {
 
     /// Creates the user of the SCRAM listener.
     pub async fn add_user(&self) -> Result<(), Failure> {
-        let mechanism = ScramMechanism::Sha256;
-        let salt = [7; 24];
-        let user = ScramCredentialUpsertion::default()
-            .with_name(text("alice"))
-            .with_mechanism(mechanism.code())
-            .with_iterations(ITERATIONS.get() as i32)
-            .with_salt(salt.to_vec().into())
-            .with_salted_password(salted_password(mechanism, PASSWORD, &salt, ITERATIONS).into());
+        let user = super::scram::credential();
         let request = m::AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]);
         let mut admin = Connection::open(&self.plaintext.address).await?;
         let key = ApiKey::AlterUserScramCredentials;

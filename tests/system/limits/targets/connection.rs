@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_client::authenticate;
 use strandline_security::{ClientSecurity, Stream};
 use strandline_tests::{frame, unlimited_fetch};
 use strandline_wire::ApiKey;
@@ -28,6 +27,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Endpoint {
     pub address: String,
     pub security: Arc<ClientSecurity>,
+    pub needs_login: bool,
 }
 
 pub struct RawConnection {
@@ -44,8 +44,11 @@ impl Endpoint {
             let stream = socket.connect(self.address.parse()?).await?;
             stream.set_nodelay(true)?;
             let stream = self.security.secure(stream, "127.0.0.1").await?;
-            let (stream, _) = authenticate(stream, &self.address, &self.security).await?;
-            Ok(RawConnection { stream })
+            let mut connection = RawConnection { stream };
+            if self.needs_login {
+                super::scram::log_in(&mut connection).await?;
+            }
+            Ok(connection)
         };
         timeout(REQUEST_TIMEOUT, Box::pin(opening)).await?
     }

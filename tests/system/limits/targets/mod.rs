@@ -18,6 +18,7 @@ mod crowd;
 mod neighbours;
 mod offenders;
 mod overhead;
+mod scram;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
