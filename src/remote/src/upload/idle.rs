@@ -50,10 +50,10 @@ pub(super) struct IdleReplicas {
 }
 
 impl IdleReplicas {
-    pub fn note(&mut self, partition: &Partition, idle: Option<Idle>) {
+    pub fn note(&mut self, key: u64, idle: Option<Idle>) {
         match idle.filter(|idle| idle.applied_index >= self.image.applied_index) {
-            Some(idle) => self.replicas.insert(partition.key(), idle),
-            None => self.replicas.remove(&partition.key()),
+            Some(idle) => self.replicas.insert(key, idle),
+            None => self.replicas.remove(&key),
         };
     }
 
@@ -62,15 +62,15 @@ impl IdleReplicas {
     pub fn update(
         &mut self,
         image: Arc<ClusterImage>,
-        changed: &[Arc<Partition>],
+        changed: impl IntoIterator<Item = u64>,
         now_ms: TimestampMs,
     ) {
         if image.feature_level(STRANDLINE_VERSION) != self.image.feature_level(STRANDLINE_VERSION) {
             self.clear();
         }
         self.image = image;
-        for partition in changed {
-            self.replicas.remove(&partition.key());
+        for key in changed {
+            self.replicas.remove(&key);
         }
         // The clock may have been set back.
         self.replicas
@@ -81,8 +81,65 @@ impl IdleReplicas {
         self.replicas.clear();
     }
 
-    pub fn contains(&self, partition: &Partition) -> bool {
-        let idle = self.replicas.get(&partition.key());
-        idle.is_some_and(|idle| idle.revision == partition.revision())
+    pub fn contains(&self, key: u64, revision: u64) -> bool {
+        let idle = self.replicas.get(&key);
+        idle.is_some_and(|idle| idle.revision == revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::MetadataRecord;
+
+    use super::*;
+
+    const KEY: u64 = 7;
+    const IDLE: Idle = Idle {
+        revision: 3,
+        applied_index: 0,
+        until_ms: IDLE_MS,
+    };
+
+    fn is_idle_after(change: impl FnOnce(&mut IdleReplicas)) -> bool {
+        let mut replicas = IdleReplicas::default();
+        replicas.note(KEY, Some(IDLE));
+        assert!(!replicas.contains(KEY, IDLE.revision + 1));
+        change(&mut replicas);
+        replicas.contains(KEY, IDLE.revision)
+    }
+
+    #[test]
+    fn idleness_ends_at_its_deadline_and_when_the_clock_is_set_back() {
+        for (now_ms, is_idle) in [
+            (-1, false),
+            (0, true),
+            (IDLE_MS - 1, true),
+            (IDLE_MS, false),
+        ] {
+            let pass = |replicas: &mut IdleReplicas| replicas.update(Arc::default(), [], now_ms);
+            assert_eq!(is_idle_after(pass), is_idle, "at {now_ms}");
+        }
+    }
+
+    #[test]
+    fn idleness_ends_with_a_change_of_the_own_metadata_or_of_the_level() {
+        assert!(is_idle_after(|r| r.update(Arc::default(), [KEY + 1], 0)));
+        assert!(!is_idle_after(|r| r.update(Arc::default(), [KEY], 0)));
+        let mut image = ClusterImage::default();
+        image.apply(MetadataRecord::FeatureLevel {
+            name: STRANDLINE_VERSION.to_owned(),
+            level: 4,
+        });
+        assert!(!is_idle_after(|r| r.update(Arc::new(image), [], 0)));
+    }
+
+    #[test]
+    fn an_observation_from_before_the_last_image_makes_no_replica_idle() {
+        let mut image = ClusterImage::default();
+        image.applied_index += 1;
+        assert!(!is_idle_after(|replicas| {
+            replicas.update(Arc::new(image), [KEY], 0);
+            replicas.note(KEY, Some(IDLE));
+        }));
     }
 }

@@ -125,7 +125,7 @@ impl RemoteLogManager {
                 let changed = self.changed_between(&checked, &image);
                 let needs_all = !self.tier.is_owned() || !self.tier.lost_pages().is_empty();
                 let idle = &mut self.state.lock().idle;
-                idle.update(image.clone(), &changed, now_ms());
+                idle.update(image.clone(), changed.iter().map(|p| p.key()), now_ms());
                 if needs_all {
                     idle.clear();
                 }
@@ -233,7 +233,7 @@ impl RemoteLogManager {
         for partition in partitions {
             let mut state = self.state.lock();
             if pass == Pass::All
-                && state.idle.contains(&partition)
+                && state.idle.contains(partition.key(), partition.revision())
                 && !(has_requests && is_requested(&partition))
             {
                 continue;
@@ -289,13 +289,13 @@ impl RemoteLogManager {
                 .contains(&(partition.topic_partition.clone(), step))
         };
         let idle = idle.filter(|_| !Step::ALL.into_iter().any(has_failed));
-        state.idle.note(partition, idle);
+        state.idle.note(partition.key(), idle);
     }
 
     pub(crate) fn close_inbox(&self, partition: &Partition) {
         let mut state = self.state.lock();
         state.inboxes.remove(&partition.key());
-        state.idle.note(partition, None);
+        state.idle.note(partition.key(), None);
     }
 
     pub(crate) fn step_ended(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use futures::FutureExt;
 use strandline_log::{LogDir, ProducerState};
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage};
@@ -20,6 +21,7 @@ use uuid::Uuid;
 use super::handle::Partition;
 use super::log_dirs::{LogDirs, ReservedSpace};
 use super::table::PartitionManager;
+use super::watch::{Interest, Watch};
 
 pub(super) const NODE: BrokerId = BrokerId(1);
 
@@ -472,5 +474,34 @@ async fn a_flush_in_flight_at_a_truncation_marks_no_later_record_as_flushed() {
     });
     let flushed = flushed.await.unwrap();
     assert!(flushed <= 1, "{flushed}");
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_fetch_reports_its_offset_again_when_a_follower_has_left_the_isr() {
+    let follower = BrokerId(2);
+    let with_isr = |isr: &[BrokerId], partition_epoch| {
+        let state = PartitionImage {
+            partition_epoch,
+            replicas: vec![NODE, follower],
+            isr: isr.to_vec(),
+            ..state()
+        };
+        vec![MetadataRecord::Partition {
+            topic_id: id(1),
+            partition: 0,
+            state,
+        }]
+    };
+    let mut node = Node::new();
+    node.apply(create(1)).await;
+    node.apply(with_isr(&[NODE, follower], 1)).await;
+    let watch = Watch::new(Interest::Appended);
+    node.get().unwrap().watch(&watch, 7);
+    node.apply(with_isr(&[NODE, follower], 2)).await;
+    assert!(watch.woken().now_or_never().is_none());
+    node.apply(with_isr(&[NODE], 3)).await;
+    assert!(watch.woken().now_or_never().is_some());
+    assert_eq!(watch.take(), [7]);
     node.manager.shutdown().await;
 }
