@@ -60,6 +60,8 @@ impl LogDirs {
         let (mut dirs, mut found, mut absent) = (Vec::new(), Vec::new(), Vec::new());
         let mut last_error = None;
         for path in paths {
+            // If the disk hangs, this is the last line of the log.
+            tracing::info!(directory = %path.display(), "opening the log directory");
             match open_one(path, node_id, cluster_id, reserved.reserved_bytes) {
                 Ok((dir, partitions)) => {
                     dirs.push(dir);
