@@ -328,7 +328,10 @@ impl Segment {
     }
 
     pub fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.watching_disk(|| self.read_unwatched(buffer, position))
+        match self.buffer.read(buffer, position)? {
+            [] => Ok(()),
+            in_file => self.watching_disk(|| read_exact_at(&*self.file()?, in_file, position)),
+        }
     }
 
     fn read_unwatched(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {

@@ -23,10 +23,10 @@ use strandline_types::sync::Mutex;
 use crate::error::{LogError, is_full};
 use crate::segment::Segment;
 
-/// Copying a larger append costs more than its system call.
-const LARGEST_APPEND_BYTES: usize = 16 << 10;
+/// Copying a larger append costs more than its system call and the change of threads for it.
+const LARGEST_APPEND_BYTES: usize = 32 << 10;
 /// The largest buffer of one segment.
-const SEGMENT_BYTES: usize = 64 << 10;
+const SEGMENT_BYTES: usize = 128 << 10;
 /// All buffers of a directory have at most this, and at most a share of a cgroup's memory limit.
 const DIRECTORY_BYTES: u64 = 32 << 20;
 const SHARE_OF_MEMORY: u64 = 64;
@@ -151,11 +151,14 @@ impl Segment {
     /// Whether [`Segment::buffer_append`] would take so many bytes.
     pub(crate) fn can_buffer(&self, length: usize) -> bool {
         // The margin is for the other segments that reserve memory before this one does.
-        let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(4 * SEGMENT_BYTES);
-        let buffered = self.buffer.unwritten.lock().bytes.len();
+        let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(2 * SEGMENT_BYTES);
+        let (buffered, capacity) = {
+            let unwritten = self.buffer.unwritten.lock();
+            (unwritten.bytes.len(), unwritten.bytes.capacity())
+        };
         fits(buffered, length)
             && !self.leaves_its_name.load(Ordering::Acquire)
-            && self.buffer.directory().is_some_and(has_space)
+            && (buffered + length <= capacity || self.buffer.directory().is_some_and(has_space))
     }
 
     /// Appends `pieces` to the buffer, if they are small and there is room. `position` is the segment's end.

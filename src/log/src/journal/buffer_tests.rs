@@ -70,7 +70,7 @@ fn many_small_appends_cost_one_write_and_every_read_sees_them() {
     let mut directory = Directory::new(path.path(), 1, 8 << 20);
     let segment = active(&directory.logs[0]);
     let mut lengths = std::collections::HashSet::new();
-    for _ in 0..150 {
+    for _ in 0..300 {
         directory.produce(5);
         lengths.insert(segment.bytes() - unwritten(&segment));
     }
@@ -228,4 +228,19 @@ fn an_append_that_counts_as_in_memory_changes_no_file() {
         }
     }
     assert!(counts[&true] > 1000 && counts[&false] > 100, "{counts:?}");
+}
+
+#[test]
+fn most_full_batches_of_a_default_producer_stay_in_memory() {
+    let path = tempfile::tempdir().unwrap();
+    let mut directory = Directory::new(path.path(), 1, 8 << 20);
+    let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
+    let full = || batch(records.unwrap(), 1000);
+    let in_memory = (0..70).filter(|_| {
+        let log = &mut directory.logs[0];
+        let in_memory = log.appends_in_memory([full().header].into_iter());
+        append(log, full()).unwrap();
+        in_memory
+    });
+    assert!(in_memory.count() >= 55);
 }
