@@ -168,3 +168,40 @@ fn batches_correct_a_stored_lineage_that_contradicts_them() {
         assert_eq!(*open(directory.path(), &[]).epochs(), right, "{stored:?}");
     }
 }
+
+#[test]
+fn batches_of_all_segments_correct_a_lineage_that_no_recovery_point_vouches_for() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), &[]);
+    log.learn_epochs(&lineage(&[(0, 0), (1, 4), (2, 5)]))
+        .unwrap();
+    let segments: [&[(Offset, i32)]; 5] = [
+        &[(0, 0), (1, 0)],
+        &[(2, 0), (6, 2), (7, 3), (8, 4)],
+        &[(9, 4), (10, 4)],
+        &[(11, 4)],
+        &[(12, 6), (13, 7)],
+    ];
+    for batches in segments {
+        follow(&mut log, batches);
+        log.seal_active().unwrap();
+    }
+    let right = [(0, 0), (1, 4), (2, 5), (3, 7), (4, 8), (6, 12), (7, 13)];
+    for end in 3..=right.len() {
+        for last in [None, Some((7, 13)), Some((4, 11)), Some((5, 10))] {
+            let known = right[..end].iter().copied();
+            let stale: Vec<_> = known
+                .chain(last.filter(|l| l.0 > right[end - 1].0))
+                .collect();
+            log.repair_epochs(lineage(&stale)).unwrap();
+            log.correct_epochs().unwrap();
+            assert_eq!(log.epochs().entries(), lineage(&right), "{stale:?}");
+        }
+    }
+    // Batches below the log start bring no epoch back.
+    flush(&mut log);
+    log.advance_high_watermark(Offset::MAX);
+    log.advance_log_start(8).unwrap();
+    log.correct_epochs().unwrap();
+    assert_eq!(log.epochs().entries(), lineage(&right[4..]));
+}

@@ -53,6 +53,48 @@ async fn the_records_since_the_last_restore_point_come_back() {
     broker.stop().await;
 }
 
+/// An election does not wait for the file of the leader epochs, and a deletion stops its writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undeleted_topic_has_the_leader_epochs_that_were_not_yet_on_disk() {
+    for (topic, configs) in [("local", &TIERED[1..2]), ("tiered", &TIERED[..2])] {
+        let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;
+        let log_dir = broker.path().join("log");
+        let file = |topic: &str| log_dir.join(format!("{topic}-0/leader-epoch-checkpoint"));
+        // The first two lines are the version and the number of entries.
+        let entries = |topic: &str| -> Vec<String> {
+            let text = fs::read_to_string(file(topic)).unwrap();
+            text.lines().skip(2).map(String::from).collect()
+        };
+        let mut values = filled(&broker, topic, configs, 300).await;
+        for _ in 0..3 {
+            broker.stop().await;
+            serve(&mut broker, topic).await;
+            values.extend(produce(&mut broker.client().await, topic, 300, 200).await);
+        }
+        eventually("the last epoch is on disk", || async {
+            (entries(topic).len() == 4).then_some(())
+        })
+        .await;
+        if topic == "tiered" {
+            eventually("the last epoch is in the store", || async {
+                let last = strandline_wire::special_timestamp::LATEST_TIERED;
+                (offset_of(&broker, topic, last).await > 900).then_some(())
+            })
+            .await;
+        }
+        let written = entries(topic);
+        take_point(&broker.http_address()).await;
+        values.extend(produce(&mut broker.client().await, topic, 10, 200).await);
+        fs::write(file(topic), format!("0\n1\n{}\n", written[0])).unwrap();
+        delete_topic(&broker.address(), topic).await;
+        let report = post(&broker, &format!("/tier/undelete?topic={topic}&to=u")).await;
+        assert_eq!(report["warnings"], serde_json::json!([]));
+        assert!(values_of(&broker, "u").await == values);
+        assert_eq!(entries("u").get(..4), Some(&written[..]), "{topic}");
+        broker.stop().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_cluster_can_undelete_a_topic_that_it_does_not_have() {
     let mut broker = TestBroker::start_tiered(&[ON_REQUEST]).await;

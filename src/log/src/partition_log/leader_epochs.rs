@@ -8,6 +8,7 @@ use super::PartitionLog;
 use crate::epoch_checkpoint::EpochCheckpoint;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
+use crate::header_walk::HeaderWalk;
 
 impl PartitionLog {
     pub fn epochs(&self) -> &LeaderEpochs {
@@ -70,6 +71,41 @@ impl PartitionLog {
     pub fn repair_epochs(&mut self, entries: Vec<EpochStart>) -> Result<(), LogError> {
         self.set_epochs(LeaderEpochs::from_entries(entries));
         self.epoch_checkpoint.store()
+    }
+
+    /// Corrects the leader epochs where local batches contradict them, in memory. This is for a lineage that no
+    /// recovery point vouches for. Reads the first header of each segment, and all headers where the epoch changes.
+    #[doc(hidden)]
+    pub fn correct_epochs(&mut self) -> Result<(), LogError> {
+        let mut firsts = Vec::with_capacity(self.segments.len());
+        for segment in &self.segments {
+            let first = segment.header_at(0, segment.bytes())?;
+            firsts.extend(first.map(|first| (segment, first.partition_leader_epoch)));
+        }
+        let mut epochs = LeaderEpochs::clone(&self.epochs);
+        let start = self.log_start_offset;
+        let mut previous_end = start.max(self.local_log_start_offset());
+        for (at, (segment, first_epoch)) in firsts.iter().enumerate() {
+            let has_one_epoch = firsts
+                .get(at + 1)
+                .is_some_and(|next| next.1 == *first_epoch);
+            let mut headers = HeaderWalk::new(segment);
+            let mut position = 0;
+            while let Some(header) = headers.header_at(position)? {
+                if header.end_offset() > start {
+                    let epoch = LeaderEpoch(header.partition_leader_epoch);
+                    let offsets = header.base_offset.max(start)..header.end_offset();
+                    epochs.observe(epoch, offsets, previous_end);
+                    previous_end = header.end_offset();
+                    if has_one_epoch {
+                        break;
+                    }
+                }
+                position += header.size() as u64;
+            }
+        }
+        self.set_epochs(epochs);
+        Ok(())
     }
 
     pub(super) fn change_epochs(&mut self, change: impl FnOnce(&mut LeaderEpochs)) {

@@ -44,7 +44,10 @@ impl OwnedPartition {
             epochs.retain(|epoch| epoch.start_offset < pending.end_offset);
             self.change_log(|log| {
                 log.skip_to(pending.end_offset)?;
-                log.repair_epochs(epochs)
+                log.repair_epochs(epochs)?;
+                // Release 0.1.3 could save a deleted topic's tail without some of its epochs.
+                log.correct_epochs()?;
+                log.epoch_checkpoint().store()
             })
             .map_err(AppendError::Log)?;
         }

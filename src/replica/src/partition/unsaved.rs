@@ -129,8 +129,15 @@ impl PartitionManager {
         };
         let name = TopicPartition::new(topic.name.as_str(), id.partition);
         // Opening would create a directory that has just been removed.
-        path.exists()
-            .then(|| PartitionLog::open_cleaned(name, &path, options, Offset::MAX))
+        path.exists().then(|| {
+            let mut log = PartitionLog::open_cleaned(name, &path, options, Offset::MAX)?;
+            // The file of the epochs is only as new as the replica's own recovery point was. Damage
+            // in records that the bucket has must not cost the later ones.
+            if let Err(error) = log.correct_epochs() {
+                tracing::warn!(%error, "the leader epochs of a deleted topic's log cannot be checked");
+            }
+            Ok(log)
+        })
     }
 
     fn remove_saved(&self, current: impl FnOnce() -> Arc<ClusterImage>, broker: &BrokerConfig) {
