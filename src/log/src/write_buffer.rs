@@ -71,12 +71,12 @@ impl WriteBuffers {
     }
 
     /// Whether the buffer of `segment` may have `capacity` bytes.
-    fn reserve(&self, segment: &Arc<Segment>, capacity: usize) -> bool {
+    fn reserve(&self, segment: &Arc<Segment>, capacity: usize, is_promised: bool) -> bool {
         let key = Arc::as_ptr(segment).addr();
         let mut reserved = self.reserved.lock();
         let before = reserved.segments.get(&key).map_or(0, |s| s.1);
         let bytes = reserved.bytes - before + capacity;
-        if bytes > self.limit_bytes {
+        if bytes > self.limit_bytes && !is_promised {
             return false;
         }
         reserved.bytes = bytes;
@@ -110,6 +110,8 @@ struct Unwritten {
     /// The position in the file of the first of `bytes`.
     start: u64,
     bytes: Vec<u8>,
+    /// [`Segment::promise_buffer`] has accepted the next append.
+    is_promised: bool,
 }
 
 impl WriteBuffer {
@@ -148,17 +150,17 @@ fn fits(buffered: usize, length: usize) -> bool {
 }
 
 impl Segment {
-    /// Whether [`Segment::buffer_append`] would take so many bytes.
-    pub(crate) fn can_buffer(&self, length: usize) -> bool {
+    /// Whether [`Segment::buffer_append`] will take so many bytes next. It then does so even if
+    /// other segments have reached the directory's limit meanwhile, because its thread must not write.
+    pub(crate) fn promise_buffer(&self, length: usize) -> bool {
         // The margin is for the other segments that reserve memory before this one does.
         let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(2 * SEGMENT_BYTES);
-        let (buffered, capacity) = {
-            let unwritten = self.buffer.unwritten.lock();
-            (unwritten.bytes.len(), unwritten.bytes.capacity())
-        };
-        fits(buffered, length)
+        let mut unwritten = self.buffer.unwritten.lock();
+        let (buffered, capacity) = (unwritten.bytes.len(), unwritten.bytes.capacity());
+        unwritten.is_promised = fits(buffered, length)
             && !self.leaves_its_name.load(Ordering::Acquire)
-            && (buffered + length <= capacity || self.buffer.directory().is_some_and(has_space))
+            && (buffered + length <= capacity || self.buffer.directory().is_some_and(has_space));
+        unwritten.is_promised
     }
 
     /// Appends `pieces` to the buffer, if they are small and there is room. `position` is the segment's end.
@@ -169,6 +171,7 @@ impl Segment {
         }
         let length: usize = pieces.iter().map(|piece| piece.len()).sum();
         let mut unwritten = self.buffer.unwritten.lock();
+        let is_promised = std::mem::take(&mut unwritten.is_promised);
         let buffered = unwritten.bytes.len();
         if !fits(buffered, length) {
             return false;
@@ -176,7 +179,7 @@ impl Segment {
         if buffered + length > unwritten.bytes.capacity() {
             let capacity = (buffered + length).next_power_of_two();
             let directory = self.buffer.directory();
-            if !directory.is_some_and(|directory| directory.reserve(self, capacity)) {
+            if !directory.is_some_and(|directory| directory.reserve(self, capacity, is_promised)) {
                 return false;
             }
             unwritten.bytes.reserve_exact(capacity - buffered);

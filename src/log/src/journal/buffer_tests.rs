@@ -244,3 +244,22 @@ fn most_full_batches_of_a_default_producer_stay_in_memory() {
     });
     assert!(in_memory.count() >= 55);
 }
+
+#[test]
+fn an_append_that_counts_as_in_memory_stays_there_when_others_reach_the_limit_first() {
+    let path = tempfile::tempdir().unwrap();
+    let mut directory = Directory::new(path.path(), 40, 2 << 20);
+    let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
+    let full = || batch(records.unwrap(), 1000);
+    let (first, others) = directory.logs.split_first_mut().unwrap();
+    assert!(first.appends_in_memory([full().header].into_iter()));
+    let is_buffered = |log: &mut PartitionLog| {
+        let before = unwritten(&active(log));
+        append(log, full()).unwrap();
+        unwritten(&active(log)) > before
+    };
+    let buffered = others.iter_mut().map(is_buffered).collect::<Vec<_>>();
+    assert_eq!(buffered.last(), Some(&false), "the limit is reached");
+    assert!(is_buffered(first));
+    assert!(!is_buffered(first), "the promise was for one append");
+}

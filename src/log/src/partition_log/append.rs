@@ -60,7 +60,7 @@ impl PartitionLog {
         self.append_by(Writes::Unbuffered, batches, epoch, now_ms)
     }
 
-    /// Whether an append of these batches would stay in memory, unless it rolls the segment.
+    /// Whether an append of these batches stays in memory, if it comes next and does not roll the segment.
     #[doc(hidden)]
     pub fn appends_in_memory(&self, headers: impl Iterator<Item = BatchHeader>) -> bool {
         let active = self.active();
@@ -90,8 +90,8 @@ impl PartitionLog {
         // The first append creates the index files.
         active.bytes() > 0
             && self.writes() == Writes::Buffered
-            && active.can_buffer(bytes)
             && (entries == 0 || indexes_in_memory())
+            && active.promise_buffer(bytes)
     }
 
     fn writes(&self) -> Writes {
