@@ -23,6 +23,8 @@ pub fn check_moved_partitions(log_dirs: &[PathBuf]) -> Result<(), LogDirError> {
         return Ok(());
     }
     for directory in log_dirs {
+        // If the disk hangs, this is the last line of the log.
+        tracing::info!(directory = %directory.display(), "reading the flush journal of the log directory");
         if let Some(moved) = moved_from(directory, log_dirs) {
             let source = io::Error::other(format!(
                 "its flush journal has the newest records of {}; nothing was changed. Move that \
