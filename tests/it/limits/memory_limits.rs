@@ -90,23 +90,30 @@ pub(crate) fn where_records_are_copied() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap()
 }
 
+/// The directory for temporary files may be a tmpfs, and that of the tests' program is none.
+pub(crate) fn where_records_are_sent() -> tempfile::TempDir {
+    let program = std::env::current_exe().unwrap();
+    tempfile::tempdir_in(program.parent().unwrap()).unwrap()
+}
+
 /// Where the kernel sends records, forty clients that do not read hold no memory at all.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_the_kernel_sends_take_no_memory() {
     let limit = ("strandline.queued.max.response.bytes", "4194304");
-    // The directory for temporary files may be a tmpfs.
-    let program = std::env::current_exe().unwrap();
-    let directory = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
+    let directory = where_records_are_sent();
     let log_dir = ("log.dirs", directory.path().to_str().unwrap());
     let mut broker = TestBroker::start(&[limit, log_dir]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await.unwrap();
     let values = produce(&mut client, "t", 1500, 20_000).await;
     let request = frame(ApiKey::Fetch, 11, &unlimited_fetch("t", 0));
-    let deaf = deaf_clients(&broker, 40, &request, 16).await;
-    assert_eq!(read_all(&mut client, "t", 0).await, values);
-    assert_eq!(used(&broker, "answers").await, 0);
-    drop(deaf);
+    // Records whose pages the kernel has dropped are copied, and that read brings them back.
+    eventually("all records are sent from the page cache", || async {
+        let _deaf = deaf_clients(&broker, 40, &request, 16).await;
+        assert_eq!(read_all(&mut broker.client().await, "t", 0).await, values);
+        (used(&broker, "answers").await == 0).then_some(())
+    })
+    .await;
     broker.stop().await;
 }
 

@@ -1,5 +1,6 @@
 //! Eviction from filling disks. With a limit of 0 %, every disk is too full.
 
+use crate::limits::memory_limits::{used, where_records_are_sent};
 use crate::server::restore::run;
 use strandline_tests::{SharedTier, TestBroker, TestCluster, eventually};
 use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED};
@@ -162,7 +163,9 @@ async fn small_early_uploads_share_objects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_does_not_read_keeps_no_evicted_segment_on_the_disk() {
-    let mut broker = TestBroker::start_tiered(&[]).await;
+    let directory = where_records_are_sent();
+    let log_dir = ("log.dirs", directory.path().to_str().unwrap());
+    let mut broker = TestBroker::start_tiered(&[log_dir]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &TIERED[..1]).await.unwrap();
     produce(&mut client, "t", 3000, 10_000).await;
@@ -175,10 +178,15 @@ async fn a_client_that_does_not_read_keeps_no_evicted_segment_on_the_disk() {
         &all,
     ]
     .concat();
-    let mut frozen = TcpStream::connect(broker.address()).await.unwrap();
-    frozen.write_u32(request.len() as u32).await.unwrap();
-    frozen.write_all(&request).await.unwrap();
-    assert!(frozen.read_u32().await.unwrap() > 20_000_000);
+    // If the kernel has dropped a page of the segment, the response is a copy and holds no file.
+    let _frozen = eventually("a response is sent from the segment's file", || async {
+        let mut frozen = TcpStream::connect(broker.address()).await.unwrap();
+        frozen.write_u32(request.len() as u32).await.unwrap();
+        frozen.write_all(&request).await.unwrap();
+        let length = frozen.read_u32().await.unwrap();
+        (length > 20_000_000 && used(&broker, "answers").await == 0).then_some(frozen)
+    })
+    .await;
     evict_on(&broker.address(), 1).await;
     wait_for_offset(&broker, "t", EARLIEST_LOCAL, 3000).await;
     eventually("the connection is closed", || async {
