@@ -325,7 +325,7 @@ def frozen_file_system(machine):
     wait_for("a cluster", lambda: all(node.status() == '{"status":"ready"}' for node in nodes))
     nodes[0].create_topic("t", "--replica-assignment 1:2:3,1:2:3")
     wait_for("the replica on the disk", lambda: list(disk.glob("logs/t-*")))
-    values = [f"{number} ".encode().ljust(20_000, b"x") for number in range(10)]
+    values = [f"{number} ".encode().ljust(40_000, b"x") for number in range(10)]
     for partition in (0, 1):
         write_large(nodes[1], "t", partition, values[:5])
     sh(f"fsfreeze --freeze {disk}")

@@ -21,8 +21,9 @@ use crate::Failure;
 
 const TOPIC: &str = "bystander";
 const TRANSACTION_TOPIC: &str = "bystander-transactions";
-/// Larger than the allowance of a connection, so that the records need shared memory.
-const RECORD_BYTES: usize = 32_000;
+/// Larger than the allowance of a connection and than an append to a write buffer, so that the
+/// records need shared memory and a shared thread.
+const RECORD_BYTES: usize = 40_000;
 const PRODUCE_INTERVAL: Duration = Duration::from_millis(10);
 const TRANSACTION_INTERVAL: Duration = Duration::from_millis(20);
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
