@@ -16,6 +16,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
+use std::thread::{self, ThreadId};
 
 use rustix::io::Errno;
 use strandline_types::sync::Mutex;
@@ -110,8 +111,8 @@ struct Unwritten {
     /// The position in the file of the first of `bytes`.
     start: u64,
     bytes: Vec<u8>,
-    /// [`Segment::promise_buffer`] has accepted the next append.
-    is_promised: bool,
+    /// The thread whose next append [`Segment::promise_buffer`] has accepted.
+    promised_to: Option<ThreadId>,
 }
 
 impl WriteBuffer {
@@ -157,10 +158,11 @@ impl Segment {
         let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(2 * SEGMENT_BYTES);
         let mut unwritten = self.buffer.unwritten.lock();
         let (buffered, capacity) = (unwritten.bytes.len(), unwritten.bytes.capacity());
-        unwritten.is_promised = fits(buffered, length)
+        let has_room = fits(buffered, length)
             && !self.leaves_its_name.load(Ordering::Acquire)
             && (buffered + length <= capacity || self.buffer.directory().is_some_and(has_space));
-        unwritten.is_promised
+        unwritten.promised_to = has_room.then(|| thread::current().id());
+        has_room
     }
 
     /// Appends `pieces` to the buffer, if they are small and there is room. `position` is the segment's end.
@@ -171,13 +173,14 @@ impl Segment {
         }
         let length: usize = pieces.iter().map(|piece| piece.len()).sum();
         let mut unwritten = self.buffer.unwritten.lock();
-        let is_promised = std::mem::take(&mut unwritten.is_promised);
+        let promised_to = unwritten.promised_to.take();
         let buffered = unwritten.bytes.len();
         if !fits(buffered, length) {
             return false;
         }
         if buffered + length > unwritten.bytes.capacity() {
             let capacity = (buffered + length).next_power_of_two();
+            let is_promised = promised_to == Some(thread::current().id());
             let directory = self.buffer.directory();
             if !directory.is_some_and(|directory| directory.reserve(self, capacity, is_promised)) {
                 return false;

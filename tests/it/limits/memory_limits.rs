@@ -109,9 +109,15 @@ async fn records_that_the_kernel_sends_take_no_memory() {
     let request = frame(ApiKey::Fetch, 11, &unlimited_fetch("t", 0));
     // Records whose pages the kernel has dropped are copied, and that read brings them back.
     eventually("all records are sent from the page cache", || async {
+        let closed = || async {
+            let page = broker.http_get("/metrics").await;
+            let line = page.lines().find(|line| line.contains("\"slow-reader\""));
+            line.map(String::from)
+        };
+        let closed_before = closed().await;
         let _deaf = deaf_clients(&broker, 40, &request, 16).await;
         assert_eq!(read_all(&mut broker.client().await, "t", 0).await, values);
-        (used(&broker, "answers").await == 0).then_some(())
+        (used(&broker, "answers").await == 0 && closed().await == closed_before).then_some(())
     })
     .await;
     broker.stop().await;

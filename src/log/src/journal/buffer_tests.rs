@@ -252,7 +252,10 @@ fn an_append_that_counts_as_in_memory_stays_there_when_others_reach_the_limit_fi
     let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
     let full = || batch(records.unwrap(), 1000);
     let (first, others) = directory.logs.split_first_mut().unwrap();
-    assert!(first.appends_in_memory([full().header].into_iter()));
+    let (second, others) = others.split_first_mut().unwrap();
+    for log in [&first, &second] {
+        assert!(log.appends_in_memory([full().header].into_iter()));
+    }
     let is_buffered = |log: &mut PartitionLog| {
         let before = unwritten(&active(log));
         append(log, full()).unwrap();
@@ -262,4 +265,6 @@ fn an_append_that_counts_as_in_memory_stays_there_when_others_reach_the_limit_fi
     assert_eq!(buffered.last(), Some(&false), "the limit is reached");
     assert!(is_buffered(first));
     assert!(!is_buffered(first), "the promise was for one append");
+    let elsewhere = std::thread::scope(|scope| scope.spawn(|| is_buffered(second)).join());
+    assert!(!elsewhere.unwrap(), "the promise was for one thread");
 }
