@@ -205,3 +205,50 @@ fn batches_of_all_segments_correct_a_lineage_that_no_recovery_point_vouches_for(
     log.correct_epochs().unwrap();
     assert_eq!(log.epochs().entries(), lineage(&right[4..]));
 }
+
+/// Three segments of each of the epochs 0, 2 and 4, with two batches in each.
+fn nine_segments(path: &Path) -> (PartitionLog, Vec<EpochStart>) {
+    let mut log = open(path, &[]);
+    for epoch in [0, 0, 0, 2, 2, 2, 4, 4, 4] {
+        lead(&mut log, &[(epoch, &["a", "b"])]);
+    }
+    (log, lineage(&[(0, 0), (2, 6), (4, 12)]))
+}
+
+fn overwrite(path: &Path, base_offset: Offset, position: u64, bytes: &[u8]) {
+    let path = crate::segment::file_name(path, base_offset, "log");
+    let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, bytes, position).unwrap();
+}
+
+#[test]
+fn a_corrupt_header_neither_stops_the_correction_nor_spoils_a_right_lineage() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, right) = nine_segments(directory.path());
+    let (epoch_field, magic_field) = (12, 16);
+    overwrite(directory.path(), 2, magic_field, &[9]);
+    log.repair_epochs(lineage(&[(0, 0)])).unwrap();
+    log.correct_epochs().unwrap();
+    assert_eq!(log.epochs().entries(), right);
+    for epoch in [0_i32, 66] {
+        overwrite(directory.path(), 14, epoch_field, &epoch.to_be_bytes());
+        log.correct_epochs().unwrap();
+        assert_eq!(log.epochs().entries(), right, "epoch {epoch}");
+    }
+}
+
+#[test]
+fn a_log_that_was_copied_into_a_cleanly_stopped_directory_gets_its_last_epochs() {
+    for recovery_point in [0, OpenOptions::NOTHING_MAY_BE_CUT] {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut log, right) = nine_segments(directory.path());
+        log.repair_epochs(lineage(&[(0, 0)])).unwrap();
+        let options = OpenOptions {
+            clean: true,
+            recovery_point,
+            ..OpenOptions::new(config())
+        };
+        let log = PartitionLog::open(TopicPartition::new("t", 0), directory.path(), options);
+        assert_eq!(log.unwrap().epochs().entries(), right);
+    }
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use strandline_types::{EpochStart, LeaderEpoch, Mutant, Offset, is_mutant};
+use strandline_wire::batch::BatchHeader;
 
 use super::PartitionLog;
 use crate::epoch_checkpoint::EpochCheckpoint;
@@ -79,29 +80,34 @@ impl PartitionLog {
     pub fn correct_epochs(&mut self) -> Result<(), LogError> {
         let mut firsts = Vec::with_capacity(self.segments.len());
         for segment in &self.segments {
-            let first = segment.header_at(0, segment.bytes())?;
-            firsts.extend(first.map(|first| (segment, first.partition_leader_epoch)));
+            let first = unless_corrupt(segment.header_at(0, segment.bytes()))?;
+            firsts.push(first.map(|first| first.partition_leader_epoch));
         }
         let mut epochs = LeaderEpochs::clone(&self.epochs);
         let start = self.log_start_offset;
-        let mut previous_end = start.max(self.local_log_start_offset());
-        for (at, (segment, first_epoch)) in firsts.iter().enumerate() {
-            let has_one_epoch = firsts
-                .get(at + 1)
-                .is_some_and(|next| next.1 == *first_epoch);
+        let (mut previous, mut previous_end) = (None, start.max(self.local_log_start_offset()));
+        for (at, segment) in self.segments.iter().enumerate() {
+            let has_one_epoch = firsts.get(at) == firsts.get(at + 1);
             let mut headers = HeaderWalk::new(segment);
             let mut position = 0;
-            while let Some(header) = headers.header_at(position)? {
-                if header.end_offset() > start {
-                    let epoch = LeaderEpoch(header.partition_leader_epoch);
-                    let offsets = header.base_offset.max(start)..header.end_offset();
-                    epochs.observe(epoch, offsets, previous_end);
-                    previous_end = header.end_offset();
-                    if has_one_epoch {
-                        break;
-                    }
-                }
+            while let Some(header) = unless_corrupt(headers.header_at(position))? {
                 position += header.size() as u64;
+                if header.end_offset() <= start {
+                    continue;
+                }
+                let epoch = LeaderEpoch(header.partition_leader_epoch);
+                // No CRC covers the epoch or the base offset.
+                if Some(epoch) < previous || previous.is_some() && header.base_offset < previous_end
+                {
+                    tracing::warn!(path = %segment.log_path.display(), offset = header.base_offset, "the batches of a log are out of order, so its leader epochs are not checked");
+                    return Ok(());
+                }
+                let offsets = header.base_offset.max(start)..header.end_offset();
+                epochs.observe(epoch, offsets, previous_end);
+                (previous, previous_end) = (Some(epoch), header.end_offset());
+                if has_one_epoch {
+                    break;
+                }
             }
         }
         self.set_epochs(epochs);
@@ -119,5 +125,15 @@ impl PartitionLog {
             self.epochs = Arc::new(epochs);
             self.epoch_checkpoint.set(self.epochs.clone());
         }
+    }
+}
+
+/// A corrupt header ends the walk of its segment. The read that needs the batch reports it.
+fn unless_corrupt(
+    header: Result<Option<BatchHeader>, LogError>,
+) -> Result<Option<BatchHeader>, LogError> {
+    match header {
+        Err(LogError::Corrupt { .. }) => Ok(None),
+        header => header,
     }
 }

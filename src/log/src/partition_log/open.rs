@@ -155,6 +155,10 @@ impl PartitionLog {
             log.restart_at(log.log_start_offset)?;
             return Ok(log);
         }
+        // A clean stop has not closed this log: it was copied here, or its recovery point is lost.
+        if options.clean && options.recovery_point != log.log_end_offset {
+            log.correct_epochs()?;
+        }
         if log.segments.len() > 1 || log.first_segment.exists() {
             log.mark_first_segment(0)?;
         }

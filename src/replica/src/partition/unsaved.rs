@@ -131,7 +131,7 @@ impl PartitionManager {
         // Opening would create a directory that has just been removed.
         path.exists().then(|| {
             let mut log = PartitionLog::open_cleaned(name, &path, options, Offset::MAX)?;
-            // The file of the epochs is only as new as the replica's own recovery point was. Damage
+            // The file of the epochs is only as new as the replica's own recovery point was. An error
             // in records that the bucket has must not cost the later ones.
             if let Err(error) = log.correct_epochs() {
                 tracing::warn!(%error, "the leader epochs of a deleted topic's log cannot be checked");
