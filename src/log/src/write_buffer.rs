@@ -151,8 +151,8 @@ fn fits(buffered: usize, length: usize) -> bool {
 }
 
 impl Segment {
-    /// Whether [`Segment::buffer_append`] will take so many bytes next. It then does so even if
-    /// other segments have reached the directory's limit meanwhile, because its thread must not write.
+    /// Whether [`Segment::buffer_append`] will take so many bytes next. The promise holds even if
+    /// other segments have reached the directory's limit meanwhile, because this thread must not write.
     pub(crate) fn promise_buffer(&self, length: usize) -> bool {
         // The margin is for the other segments that reserve memory before this one does.
         let has_space = |directory: Arc<WriteBuffers>| directory.has_space_for(2 * SEGMENT_BYTES);

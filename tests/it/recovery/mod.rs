@@ -6,6 +6,7 @@ mod buckets;
 mod choices;
 mod clones;
 mod idle;
+mod leader_epochs;
 mod placement;
 mod restore_points;
 mod routes;
