@@ -49,7 +49,7 @@ async fn expect_undisturbed(broker: &TestBroker, bystander: &mut Bystander) {
 }
 
 /// The sum of the samples whose name and labels begin with `prefix`.
-async fn metric(broker: &TestBroker, prefix: &str) -> f64 {
+pub(crate) async fn metric(broker: &TestBroker, prefix: &str) -> f64 {
     let page = broker.http_get("/metrics").await;
     let samples = page.lines().filter(|line| line.starts_with(prefix));
     samples

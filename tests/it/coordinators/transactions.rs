@@ -11,6 +11,7 @@ use strandline_client::{
 use strandline_tests::{S3Server, TestBroker, TestCluster, eventually};
 use strandline_wire::ErrorCode;
 
+use crate::bystander::metric;
 use crate::*;
 
 const PARTITIONS: i32 = 3;
@@ -245,6 +246,12 @@ async fn aborted_records_stay_hidden_in_the_cold_tier() {
     .await;
     let cold = committed_values(&broker.address(), "t", 0).await;
     assert!(cold == expected, "{} of {}", cold.len(), expected.len());
+    eventually("only the active segment is local", || async {
+        let files = std::fs::read_dir(broker.path().join("log/t-0")).unwrap();
+        let is_segment = |file: &std::fs::DirEntry| file.path().extension() == Some("log".as_ref());
+        (files.flatten().filter(is_segment).count() == 1).then_some(())
+    })
+    .await;
     let mut asked = Vec::new();
     for read_committed in [false, true] {
         broker.stop().await;
@@ -255,7 +262,11 @@ async fn aborted_records_stay_hidden_in_the_cold_tier() {
         assert_eq!(cold == expected, read_committed, "after a restart");
     }
     // The list of aborted transactions comes with the indexes.
-    assert!(asked[1] <= asked[0] && asked[0] > 0, "{asked:?}");
+    let hedged = metric(&broker, "strandline_remote_hedged_requests_total").await as usize;
+    assert!(
+        asked[1] <= asked[0] + hedged && asked[0] > 0,
+        "{asked:?}, of which {hedged} repeated a slow GET"
+    );
     broker.stop().await;
 }
 
