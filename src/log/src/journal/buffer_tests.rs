@@ -230,12 +230,17 @@ fn an_append_that_counts_as_in_memory_changes_no_file() {
     assert!(counts[&true] > 1000 && counts[&false] > 100, "{counts:?}");
 }
 
+/// Makes batches of a default producer's `batch.size`.
+fn full_batches() -> impl Fn() -> strandline_wire::batch::ValidatedBatch + Sync {
+    let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
+    move || batch(records.unwrap(), 1000)
+}
+
 #[test]
 fn most_full_batches_of_a_default_producer_stay_in_memory() {
     let path = tempfile::tempdir().unwrap();
     let mut directory = Directory::new(path.path(), 1, 8 << 20);
-    let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
-    let full = || batch(records.unwrap(), 1000);
+    let full = full_batches();
     let in_memory = (0..70).filter(|_| {
         let log = &mut directory.logs[0];
         let in_memory = log.appends_in_memory([full().header].into_iter());
@@ -249,8 +254,7 @@ fn most_full_batches_of_a_default_producer_stay_in_memory() {
 fn an_append_that_counts_as_in_memory_stays_there_when_others_reach_the_limit_first() {
     let path = tempfile::tempdir().unwrap();
     let mut directory = Directory::new(path.path(), 40, 2 << 20);
-    let records = (1..1000).find(|n| batch(*n, 1000).header.size() >= 16 << 10);
-    let full = || batch(records.unwrap(), 1000);
+    let full = full_batches();
     let (first, others) = directory.logs.split_first_mut().unwrap();
     let (second, others) = others.split_first_mut().unwrap();
     for log in [&first, &second] {
