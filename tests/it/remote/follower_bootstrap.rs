@@ -1,0 +1,1 @@
+//! A new replica starts at the end of the remote segments.

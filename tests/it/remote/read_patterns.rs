@@ -1,0 +1,1 @@
+//! Consumers that pause, read short ranges, or read slowly.

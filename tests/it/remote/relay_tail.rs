@@ -1,0 +1,1 @@
+//! The relay on a store with a slow tail.

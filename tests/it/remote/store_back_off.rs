@@ -1,0 +1,1 @@
+//! A store that throttles or rejects requests.

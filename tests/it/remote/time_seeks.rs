@@ -1,0 +1,1 @@
+//! Lookups by timestamp in remote segments.
