@@ -165,6 +165,7 @@ async fn a_setting_without_a_row_is_reported() {
             UNCLEAN,
             crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
+            ("strandline.log.dir.eviction.during.outage", "true"),
             ("strandline.log.dir.eviction.percent", "0"),
             ("strandline.remote.cache.retention.ms", "3000"),
             ("strandline.remote.scrub.budget.percent", "50"),

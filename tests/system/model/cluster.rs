@@ -87,6 +87,10 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
         "log.cleaner.max.compaction.lag.ms",
         &["2000", "9223372036854775807"],
     ),
+    (
+        "strandline.log.dir.eviction.during.outage",
+        &["false", "true"],
+    ),
     ("strandline.log.dir.eviction.percent", &["0", "80", "80"]),
     ("strandline.remote.cache.memory.bytes", &["0", "268435456"]),
     ("strandline.relay.timeout.ms", &["100", "1000"]),
