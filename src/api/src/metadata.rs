@@ -245,7 +245,6 @@ pub async fn describe_topic_partitions(
     call: &Call,
     request: m::DescribeTopicPartitionsRequest,
 ) -> m::DescribeTopicPartitionsResponse {
-    const MOST_PARTITIONS: i32 = 2000;
     let image = call.image();
     let mut names: Vec<String> = if request.topics.is_empty() {
         let seen = image.topics().filter(|topic| call.sees_topic(&topic.name));
@@ -266,7 +265,9 @@ pub async fn describe_topic_partitions(
             return refused_cursor(request);
         }
     }
-    let mut left = request.response_partition_limit.clamp(1, MOST_PARTITIONS) as usize;
+    let config = call.services.node.config();
+    let limit = config.number_of(keys::MAX_REQUEST_PARTITION_SIZE_LIMIT);
+    let mut left = limit.min(request.response_partition_limit.into()).max(1) as usize;
     let mut response = m::DescribeTopicPartitionsResponse::default();
     for name in names {
         let from = match &cursor {

@@ -156,7 +156,7 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon`, `remote::eviction`, `remote::disk_cache`, `remote::relay` and `remote::cost` change their settings at run time.
+    // `cluster::cordon` and the modules of `remote` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
@@ -165,6 +165,8 @@ async fn a_setting_without_a_row_is_reported() {
             UNCLEAN,
             crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
+            ("follower.fetch.last.tiered.offset.enable", "false"),
+            ("remote.list.offsets.request.timeout.ms", "100"),
             ("strandline.log.dir.eviction.during.outage", "true"),
             ("strandline.log.dir.eviction.percent", "0"),
             ("strandline.remote.cache.retention.ms", "3000"),

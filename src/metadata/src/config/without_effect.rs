@@ -6,40 +6,28 @@ const REASONS: &[(&str, &str)] = &[
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         "a transaction is aborted at its timeout, not by a periodic check",
     ),
-    (
-        "transaction.state.log.load.buffer.size",
-        "the topic is read as any log",
-    ),
+    ("transaction.state.log.load.buffer.size", LOADING),
     (
         "transaction.two.phase.commit.enable",
         "two-phase commit is not finished in Kafka either (KIP-939)",
     ),
-    ("share.coordinator.append.linger.ms", COORDINATOR_THREADS),
-    (
-        "share.coordinator.cached.buffer.max.bytes",
-        COORDINATOR_THREADS,
-    ),
+    ("share.coordinator.append.linger.ms", LINGER),
+    ("share.coordinator.cached.buffer.max.bytes", NO_BUFFER),
     ("share.coordinator.threads", COORDINATOR_THREADS),
     (
         "share.coordinator.cold.partition.snapshot.interval.ms",
         "the share state topic is compacted",
     ),
-    (
-        "share.coordinator.load.buffer.size",
-        "the topic is read as any log",
-    ),
+    ("share.coordinator.load.buffer.size", LOADING),
     (
         "share.coordinator.state.topic.compression.codec",
         "the share state topic is not compressed",
     ),
     ("share.fetch.purgatory.", PURGATORY),
     ("group.share.persister.class.name", PLUGINS),
-    ("group.coordinator.append.linger.ms", COORDINATOR_THREADS),
+    ("group.coordinator.append.linger.ms", LINGER),
     ("group.coordinator.background.threads", COORDINATOR_THREADS),
-    (
-        "group.coordinator.cached.buffer.max.bytes",
-        COORDINATOR_THREADS,
-    ),
+    ("group.coordinator.cached.buffer.max.bytes", NO_BUFFER),
     ("group.coordinator.threads", COORDINATOR_THREADS),
     ("sasl.kerberos.", "Kerberos is not supported"),
     (
@@ -53,6 +41,10 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("sasl.login.callback.handler.class", PLUGINS),
     ("sasl.login.class", PLUGINS),
+    (
+        "sasl.login.retry.",
+        "a failed token request fails its connection, and the next connection sends a new one",
+    ),
     (
         "sasl.login.",
         "token requests have fixed timeouts; a token is refreshed at 80 % of its lifetime",
@@ -73,7 +65,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "early.start.listeners",
-        "a listener for clients is open when the broker can serve them",
+        "controller listeners always open first, and the others when the broker has registered",
     ),
     (
         "log.cleaner.io.buffer.load.factor",
@@ -96,7 +88,10 @@ const REASONS: &[(&str, &str)] = &[
         "log.flush.start.offset.checkpoint.interval.ms",
         "checkpoints are written every five seconds",
     ),
-    ("log.initial.task.delay.ms", "tasks begin with the process"),
+    (
+        "log.initial.task.delay.ms",
+        "each task first runs after its own interval",
+    ),
     (
         "log.segment.delete.delay.ms",
         "files are deleted at once; readers keep what they have open",
@@ -118,29 +113,20 @@ const REASONS: &[(&str, &str)] = &[
     ("producer.purgatory.", PURGATORY),
     ("delete.records.purgatory.", PURGATORY),
     (
-        "max.request.partition.size.limit",
-        "the client's own limit applies, up to 2000",
-    ),
-    (
         "replica.fetch.backoff.ms",
-        "a failed fetch is retried after 20 ms",
+        "a partition whose fetch has failed is fetched again after 50 ms",
     ),
     (
         "replica.high.watermark.checkpoint.interval.ms",
         "checkpoints are written every five seconds",
     ),
     (
-        "replica.socket.",
-        "inter-broker connections have fixed timeouts",
+        "replica.socket.receive.buffer.bytes",
+        "the operating system sizes the buffers of outgoing connections",
     ),
-    (
-        "request.timeout.ms",
-        "inter-broker connections have fixed timeouts",
-    ),
-    (
-        "socket.connection.setup.",
-        "inter-broker connections have fixed timeouts",
-    ),
+    ("replica.socket.", PEER_TIMEOUTS),
+    ("request.timeout.ms", PEER_TIMEOUTS),
+    ("socket.connection.setup.", PEER_TIMEOUTS),
     (
         "replication.quota.",
         "throttles have a window of one second",
@@ -156,7 +142,7 @@ const REASONS: &[(&str, &str)] = &[
     ("controller.performance.", METRICS),
     (
         "controller.socket.timeout.ms",
-        "quorum connections have fixed timeouts",
+        "quorum connections have their own timeouts",
     ),
     (
         "controlled.shutdown.enable",
@@ -170,19 +156,15 @@ const REASONS: &[(&str, &str)] = &[
     ("metadata.log.max.", RAFT),
     ("metadata.log.segment.", RAFT),
     ("metadata.max.", RAFT),
-    (
-        "offsets.load.buffer.size",
-        "the offsets topic is read as any log",
-    ),
+    ("offsets.load.buffer.size", LOADING),
     (
         "unclean.leader.election.interval.ms",
-        "elections happen when something changes, not by the clock",
+        "there is no periodic election: after enabling unclean elections, run kafka-leader-election for the partitions that have no leader",
     ),
     ("unstable.", "nothing unstable is offered"),
-    ("server.max.startup.time.ms", "the start has no timeout"),
     (
-        "log.flush.scheduler.interval.ms",
-        "overdue flushes are checked every second",
+        "server.max.startup.time.ms",
+        "the start has no overall timeout",
     ),
     ("compression.gzip.level", LEVELS),
     ("compression.lz4.level", LEVELS),
@@ -212,16 +194,8 @@ const REASONS: &[(&str, &str)] = &[
         "checked together with retention",
     ),
     (
-        "follower.fetch.last.tiered.offset.enable",
-        "an empty replica always starts after the last remote segment",
-    ),
-    (
-        "remote.list.offsets.request.timeout.ms",
-        "remote.fetch.max.wait.ms applies",
-    ),
-    (
         "remote.log.index.file.cache.",
-        "indexes are read with their segment's side object and cached as chunks",
+        "indexes are cached in a share of strandline.remote.cache.memory.bytes",
     ),
     (
         "remote.log.manager.copy.quota.",
@@ -237,6 +211,10 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("remote.log.manager.follower.thread.pool.size", COLD_THREADS),
     ("remote.log.manager.thread.pool.size", COLD_THREADS),
+    (
+        "remote.log.reader.max.pending.tasks",
+        "a remote read waits for its turn, and is never rejected",
+    ),
     ("remote.log.reader.", COLD_THREADS),
     (
         "remote.log.manager.task.retry.jitter",
@@ -246,9 +224,14 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.storage.manager.", BUILT_IN),
 ];
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
-const COORDINATOR_THREADS: &str = "coordinators run where their partition's log is owned";
+const COORDINATOR_THREADS: &str = "coordinators are tasks on the broker's shared threads";
+const LINGER: &str =
+    "a coordinator appends at once, and gathers records only while earlier appends are in flight";
+const NO_BUFFER: &str = "a coordinator keeps no buffer between its appends";
+const LOADING: &str = "a coordinator reads its partition in pieces of 1 MiB";
+const PEER_TIMEOUTS: &str = "inter-broker connections have their own timeouts";
 const JAVA_TLS: &str = "a setting of Java's own TLS";
-const PURGATORY: &str = "there is no purgatory: events wake delayed requests directly";
+const PURGATORY: &str = "a delayed request is removed when it completes, so nothing needs purging";
 const LEVELS: &str = "where a topic recompresses, its codec's usual level is taken";
 const PLUGINS: &str = "Java plug-ins are not supported";
 const METRICS: &str = "metrics are served for Prometheus (strandline.http.listener)";
