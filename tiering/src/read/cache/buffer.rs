@@ -18,6 +18,11 @@ const MAX_FREE_BYTES: usize = 32 << 20;
 
 static FREE: Mutex<FreeList> = Mutex::new(FreeList::new());
 
+/// The bytes of the mappings that wait to be used again.
+pub(super) fn free_bytes() -> usize {
+    FREE.lock().bytes
+}
+
 /// Unused mappings, the oldest first.
 struct FreeList {
     mappings: VecDeque<MmapMut>,

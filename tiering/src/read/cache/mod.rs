@@ -20,6 +20,8 @@ mod disk_threads;
 mod download;
 mod flights;
 mod loading;
+mod lookups;
+mod memory;
 mod recent;
 mod requests;
 mod space;
