@@ -9,21 +9,28 @@
 //!   only to get its next records.
 //! * A tenant whose readers have used up its share is *crowding*. Such a tenant waits behind the
 //!   others, leaves them a reserve, and takes no downloaded records from them.
-//! * The streams of a reader take turns in the order of their requests.
+//! * A reader reads ahead only as far as its deliveries have earned (`credit.rs`).
+//! * The streams of a reader take turns in the order of their requests, unless the reader has
+//!   paused some of them (`reader.rs`, `candidate.rs`).
 //! * Downloaded records are dropped only for a reader that has waited, or if no fetch asks for them.
 
+mod candidate;
+mod credit;
 mod hedging;
 mod ranges;
+mod reader;
 mod revocation;
 mod shares;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
+use candidate::{Candidate, Limits};
+use credit::Advance;
 pub(crate) use hedging::HedgeBudget;
 pub(crate) use ranges::join_ranges;
+use reader::{Reader, Stream};
 use shares::Shares;
 
 pub(crate) type ReaderId = u64;
@@ -39,6 +46,8 @@ const SHORT_TURN_BYTES: u64 = 8 << 20;
 const PAUSED_MS: u64 = 1_500;
 /// A reader without memory waits this long before other streams lose theirs.
 const PATIENCE_MS: u64 = 2_000;
+/// After this time, a paused stream no longer uses its reader's credit, and loses its memory to any request.
+const ABANDONED_MS: u64 = 30_000;
 /// So many streams of a reader load their index before their turn, which then holds its memory
 /// for one round trip less.
 const UPCOMING_STREAMS: usize = 16;
@@ -65,65 +74,6 @@ pub(crate) enum Decision {
 }
 
 #[derive(Debug, Default)]
-struct Stream {
-    reader: ReaderId,
-    demand: Demand,
-    asked_ms: u64,
-    held_bytes: u64,
-    /// Records were delivered since the stream last held no memory.
-    has_delivered: bool,
-    /// The reader was stalled at the last turn, and may come for its records only after a pause.
-    is_awaited: bool,
-    /// The smallest useful turn, if the stream has requested one.
-    min_bytes: Option<u64>,
-    /// The place of the request in the order of all requests.
-    ticket: u64,
-}
-
-impl Stream {
-    fn wants_turn(&self, now_ms: u64) -> bool {
-        let is_short = self.is_blocked() || self.held_bytes < self.demand.ahead_bytes / 2;
-        self.min_bytes.is_some() && is_short && now_ms < self.asked_ms + PAUSED_MS
-    }
-
-    fn is_blocked(&self) -> bool {
-        self.held_bytes == 0 && self.demand.missing_bytes > 0
-    }
-}
-
-#[derive(Debug, Default)]
-struct Reader {
-    tenant: TenantId,
-    streams: u64,
-    held_bytes: u64,
-    /// The part of `held_bytes` that the reader's fetches no longer ask for, as of the last count.
-    paused_bytes: u64,
-    /// The reader's fetches since its last pause.
-    fetching_ms: Range<u64>,
-    /// Until then, new streams of the reader count as sequential too.
-    sequential_until_ms: u64,
-    /// Since when the reader holds more than its share.
-    exceeded_ms: Option<u64>,
-    /// Since when the reader can get no records without a new turn.
-    stalled_ms: Option<u64>,
-    /// By ticket.
-    queue: BTreeMap<u64, StreamId>,
-}
-
-/// The next turn of a reader.
-struct Candidate {
-    stream: StreamId,
-    ticket: u64,
-    stalled_ms: Option<u64>,
-    min_bytes: u64,
-    bytes: u64,
-    /// Without the paused streams, and with them.
-    is_within_share: bool,
-    is_entitled: bool,
-    is_crowding: bool,
-}
-
-#[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     budget_bytes: u64,
     max_share_bytes: u64,
@@ -131,8 +81,11 @@ pub(crate) struct Scheduler {
     readers: BTreeMap<ReaderId, Reader>,
     streams: BTreeMap<StreamId, Stream>,
     tickets: u64,
+    advance: Advance,
+    /// Closed streams whose revocation is not reported yet.
+    revoked: Vec<StreamId>,
     next_search_ms: u64,
-    next_count_ms: u64,
+    counted_ms: u64,
     /// Only time has passed since the last search for a decision. A search visits every reader, and
     /// each waiting fetch repeats its demand several times a second.
     is_settled: bool,
@@ -165,7 +118,7 @@ impl Scheduler {
         self.readers
             .values()
             .filter(move |reader| {
-                !reader.queue.is_empty() && now_ms < reader.fetching_ms.end + PAUSED_MS
+                !reader.queue.is_empty() && now_ms < reader.fetched_ms + PAUSED_MS
             })
             .filter_map(move |reader| Some(now_ms.saturating_sub(reader.stalled_ms?)))
     }
@@ -180,6 +133,8 @@ impl Scheduler {
             id,
             Stream {
                 reader,
+                pass: owner.next_pass(),
+                ticket: id,
                 ..Stream::default()
             },
         );
@@ -188,12 +143,13 @@ impl Scheduler {
     }
 
     pub fn close(&mut self, id: StreamId) {
-        self.release(id, u64::MAX);
+        self.discard(id, u64::MAX);
         let Some(stream) = self.streams.remove(&id) else {
             return;
         };
         if let Some(reader) = self.readers.get_mut(&stream.reader) {
             reader.queue.remove(&stream.ticket);
+            reader.blocked.remove(&stream.ticket);
             reader.streams -= 1;
             if reader.streams == 0 {
                 self.readers.remove(&stream.reader);
@@ -203,21 +159,22 @@ impl Scheduler {
 
     /// A fetch has asked for the stream.
     pub fn ask(&mut self, id: StreamId, demand: Demand, now_ms: u64) {
-        let is_repeated =
-            |stream: &Stream| stream.demand == demand && now_ms < stream.asked_ms + PAUSED_MS;
-        let stays_settled = self.is_settled && self.streams.get(&id).is_some_and(is_repeated);
+        let was_settled = self.is_settled;
+        let mut is_repeated = true;
         self.change(id, |stream, reader| {
-            stream.demand = demand;
-            stream.asked_ms = now_ms;
-            if now_ms >= reader.fetching_ms.end + PAUSED_MS {
-                reader.fetching_ms.start = now_ms;
-            }
-            reader.fetching_ms.end = now_ms;
-            if demand.ahead_bytes >= SHORT_TURN_BYTES {
-                reader.sequential_until_ms = now_ms + PAUSED_MS;
-            }
+            is_repeated = stream.demand == demand
+                && now_ms < stream.asked_ms + PAUSED_MS
+                && !reader.has_paused(stream);
+            reader.ask(stream, demand, now_ms);
         });
-        self.is_settled = stays_settled;
+        self.is_settled = was_settled && is_repeated;
+    }
+
+    /// A fetch has asked for all its streams. The reader's other streams are paused.
+    pub fn end_pass(&mut self, reader: ReaderId) {
+        if self.readers.get_mut(&reader).is_some_and(Reader::end_pass) {
+            self.is_settled = false;
+        }
     }
 
     /// The stream knows where its next turn begins.
@@ -237,30 +194,43 @@ impl Scheduler {
 
     /// Records were delivered, which frees so many bytes.
     pub fn deliver(&mut self, id: StreamId, bytes: u64) {
-        self.change(id, |stream, _| stream.has_delivered = true);
+        self.change(id, |stream, reader| {
+            stream.has_delivered = true;
+            reader.credit.note_delivered(bytes);
+        });
+        self.advance.note_delivered(bytes);
         self.release(id, bytes);
+    }
+
+    /// Downloaded records were dropped without a delivery.
+    pub fn discard(&mut self, id: StreamId, bytes: u64) {
+        let mut wasted = 0;
+        self.change(id, |stream, reader| {
+            wasted = bytes.min(stream.held_bytes);
+            reader.credit.note_wasted(wasted);
+        });
+        self.advance.note_wasted(wasted);
+        self.release(id, wasted);
     }
 
     pub fn release(&mut self, id: StreamId, bytes: u64) {
         let mut released = 0;
-        self.change(id, |stream, reader| {
+        self.change(id, |stream, _| {
             released = bytes.min(stream.held_bytes);
             stream.held_bytes -= released;
             stream.has_delivered &= stream.held_bytes > 0;
-            reader.held_bytes -= released;
-            if stream.asked_ms + PAUSED_MS <= reader.fetching_ms.end {
-                reader.paused_bytes = reader.paused_bytes.saturating_sub(released);
-            }
         });
         self.held_bytes -= released;
     }
 
     /// Call this until it returns `None`, after every change and while a fetch waits.
     pub fn decide(&mut self, now_ms: u64) -> Option<Decision> {
+        if let Some(stream) = self.revoked.pop() {
+            return Some(Decision::Revoke(stream));
+        }
         let free_bytes = self.budget_bytes.saturating_sub(self.held_bytes);
-        if now_ms >= self.next_count_ms {
-            self.next_count_ms = now_ms + SEARCH_INTERVAL_MS;
-            self.count_paused();
+        if now_ms >= self.counted_ms + SEARCH_INTERVAL_MS {
+            self.count(now_ms);
         } else if self.is_settled {
             return None;
         }
@@ -295,17 +265,19 @@ impl Scheduler {
             return Some(self.grant(
                 next.stream,
                 next.bytes.min(space_bytes(next)).max(next.min_bytes),
+                now_ms,
             ));
         }
         if candidates.is_empty() || now_ms < self.next_search_ms {
             return None;
         }
-        let Some(victim) = self.victim(&candidates, &shares, now_ms) else {
+        let victims = self.victims(&candidates, &shares, now_ms);
+        if victims.is_empty() {
             self.next_search_ms = now_ms + SEARCH_INTERVAL_MS;
-            return None;
-        };
-        self.close(victim);
-        Some(Decision::Revoke(victim))
+        }
+        victims.iter().for_each(|victim| self.close(*victim));
+        self.revoked = victims;
+        self.revoked.pop().map(Decision::Revoke)
     }
 
     /// The streams that get the next turns of a sequential reader, of which `id` is one stream.
@@ -323,25 +295,27 @@ impl Scheduler {
             && let Some(reader) = self.readers.get_mut(&stream.reader)
         {
             self.is_settled = false;
-            change(stream, reader);
-            if stream.wants_turn(stream.asked_ms) {
-                reader.queue.insert(stream.ticket, id);
-            } else {
-                reader.queue.remove(&stream.ticket);
-            }
+            reader.change(id, stream, change);
         }
     }
 
-    fn count_paused(&mut self) {
-        self.readers
-            .values_mut()
-            .for_each(|reader| reader.paused_bytes = 0);
+    /// Applies the time that has passed since the last count.
+    fn count(&mut self, now_ms: u64) {
+        let elapsed_ms = now_ms.saturating_sub(self.counted_ms);
+        self.counted_ms = now_ms;
+        for reader in self.readers.values_mut() {
+            reader.abandoned_bytes = 0;
+            reader.late_bytes = 0;
+            reader.credit.fade(elapsed_ms);
+        }
         for stream in self.streams.values().filter(|stream| stream.held_bytes > 0) {
-            if let Some(reader) = self.readers.get_mut(&stream.reader)
-                && stream.asked_ms.max(reader.fetching_ms.start) + PAUSED_MS
-                    <= reader.fetching_ms.end
-            {
-                reader.paused_bytes += stream.held_bytes;
+            let Some(reader) = self.readers.get_mut(&stream.reader) else {
+                continue;
+            };
+            if reader.has_paused(stream) && now_ms >= stream.asked_ms + ABANDONED_MS {
+                reader.abandoned_bytes += stream.held_bytes;
+            } else if !reader.has_paused(stream) && stream.is_late() {
+                reader.late_bytes += stream.held_bytes;
             }
         }
     }
@@ -356,70 +330,26 @@ impl Scheduler {
     }
 
     fn candidates(&mut self, shares: &Shares, now_ms: u64) -> Vec<Candidate> {
-        let streams = &self.streams;
-        let candidate = |reader: &mut Reader| {
-            let share_bytes = shares.reader_bytes(reader.tenant).min(self.max_share_bytes);
-            let active_bytes = reader.held_bytes.saturating_sub(reader.paused_bytes);
-            reader.exceeded_ms = reader
-                .exceeded_ms
-                .or(Some(now_ms))
-                .filter(|_| reader.held_bytes > share_bytes);
-            let (id, stream) = loop {
-                let first = reader.queue.first_entry()?;
-                match streams
-                    .get(first.get())
-                    .filter(|stream| stream.wants_turn(now_ms))
-                {
-                    Some(stream) => break (*first.get(), stream),
-                    None => first.remove(),
-                };
-            };
-            // A pause between two fetches does not end the wait.
-            reader.stalled_ms = reader
-                .stalled_ms
-                .or(Some(now_ms))
-                .filter(|_| stream.is_blocked() && active_bytes == 0);
-            let rotating_bytes = share_bytes
-                .saturating_mul(8)
-                .checked_div(reader.streams)?
-                .max(SHORT_TURN_BYTES);
-            let min_bytes = stream
-                .min_bytes?
-                .max(stream.demand.missing_bytes.min(self.budget_bytes / 8));
-            let first_bytes = if now_ms < reader.sequential_until_ms {
-                SHORT_TURN_BYTES
-            } else {
-                0
-            };
-            // With half a share, one turn is downloaded while another is delivered.
-            let bytes = stream
-                .demand
-                .ahead_bytes
-                .max(first_bytes)
-                .min(share_bytes / 2)
-                .min(rotating_bytes)
-                .min(MAX_TURN_BYTES)
-                .max(min_bytes);
-            Some(Candidate {
-                stream: id,
-                ticket: stream.ticket,
-                stalled_ms: reader.stalled_ms,
-                min_bytes,
-                bytes,
-                is_within_share: active_bytes + bytes <= share_bytes,
-                is_entitled: reader.held_bytes + bytes <= share_bytes,
+        let advance_bytes = self.advance.bytes_for_each(shares.readers());
+        let candidate = |(id, reader): (&ReaderId, &mut Reader)| {
+            let limits = Limits {
+                budget_bytes: self.budget_bytes,
+                free_bytes: self.budget_bytes.saturating_sub(self.held_bytes),
+                share_bytes: shares.reader_bytes(reader.tenant).min(self.max_share_bytes),
+                advance_bytes,
                 is_crowding: shares.is_crowding(reader.tenant),
-            })
+            };
+            Candidate::of(*id, reader, &self.streams, limits, now_ms)
         };
-        self.readers.values_mut().filter_map(candidate).collect()
+        self.readers.iter_mut().filter_map(candidate).collect()
     }
 
-    fn grant(&mut self, id: StreamId, bytes: u64) -> Decision {
+    fn grant(&mut self, id: StreamId, bytes: u64, now_ms: u64) -> Decision {
         self.held_bytes += bytes;
         self.change(id, |stream, reader| {
             stream.min_bytes = None;
+            stream.granted_ms = now_ms;
             stream.held_bytes += bytes;
-            reader.held_bytes += bytes;
             stream.is_awaited = reader.stalled_ms.take().is_some();
         });
         Decision::Grant { stream: id, bytes }

@@ -1,11 +1,15 @@
-//! Chooses the stream that loses its downloaded records, when no waiting turn can be granted.
+//! Chooses the streams that lose their downloaded records, when no waiting turn can be granted.
 
-use super::{Candidate, PATIENCE_MS, PAUSED_MS, Reader, Scheduler, Shares, Stream, StreamId};
+use std::cmp::Reverse;
+
+use super::candidate::pausable_bytes;
+use super::{ABANDONED_MS, Candidate, PATIENCE_MS, PAUSED_MS, Reader, Scheduler, Shares, Stream, StreamId};
 
 /// A reader has this long to get back within its share, if another one lacks memory.
 const GRACE_MS: u64 = 5_000;
-/// After this time, a paused stream loses its memory to any request.
-const ABANDONED_MS: u64 = 30_000;
+/// A reader without memory waits this long before its own paused streams lose theirs. The other
+/// members of a share group may be about to fetch them.
+const OWN_PATIENCE_MS: u64 = 200;
 
 /// The claims of the waiting readers.
 #[derive(Clone, Copy, Default)]
@@ -44,8 +48,51 @@ impl Pressure {
 }
 
 impl Scheduler {
+    pub(super) fn victims(
+        &self,
+        waiting: &[Candidate],
+        shares: &Shares,
+        now_ms: u64,
+    ) -> Vec<StreamId> {
+        waiting
+            .iter()
+            .find_map(|one| self.own_victims(one, shares, now_ms))
+            .unwrap_or_else(|| Vec::from_iter(self.victim(waiting, shares, now_ms)))
+    }
+
+    /// A reader whose paused streams fill its share would wait for itself. The largest of them
+    /// free enough memory for many turns at once.
+    fn own_victims(&self, one: &Candidate, shares: &Shares, now_ms: u64) -> Option<Vec<StreamId>> {
+        let reader = self.readers.get(&one.reader)?;
+        let share_bytes = shares.reader_bytes(reader.tenant);
+        if now_ms < one.stalled_ms? + OWN_PATIENCE_MS
+            || reader.paused_bytes <= pausable_bytes(share_bytes)
+        {
+            return None;
+        }
+        // A reader that has left a partition before its first records may only be impatient.
+        let is_victim = |stream: &Stream| {
+            stream.reader == one.reader
+                && stream.held_bytes > 0
+                && reader.has_paused(stream)
+                && (stream.has_delivered || stream.demand.ahead_bytes > 0)
+        };
+        let mut paused: Vec<_> = self.streams.iter().filter(|(_, one)| is_victim(one)).collect();
+        paused.sort_by_key(|(_, stream)| Reverse(stream.held_bytes));
+        let mut victims = Vec::new();
+        let mut freed_bytes = 0;
+        for (id, stream) in paused {
+            if freed_bytes >= share_bytes - pausable_bytes(share_bytes) {
+                break;
+            }
+            freed_bytes += stream.held_bytes;
+            victims.push(*id);
+        }
+        (!victims.is_empty()).then_some(victims)
+    }
+
     /// A stream whose reader waits for its first records keeps its memory, however slow the store is.
-    pub(super) fn victim(
+    fn victim(
         &self,
         waiting: &[Candidate],
         shares: &Shares,

@@ -34,6 +34,10 @@ impl Shares {
         }
     }
 
+    pub fn readers(&self) -> u64 {
+        self.readers
+    }
+
     /// The share of each reader of this tenant. Small tenants seldom use their shares, so no reader
     /// gets less than it would without tenants; [`Self::is_crowding`] makes such readers yield.
     pub fn reader_bytes(&self, id: TenantId) -> u64 {

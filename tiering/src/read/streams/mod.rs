@@ -312,8 +312,9 @@ impl State {
                 .is_some_and(|stream| stream.reaches(offset))
         })?;
         let stream = self.streams.get_mut(&id)?;
-        if let Some(freed_bytes) = stream.advance(offset) {
-            self.scheduler.deliver(id, freed_bytes);
+        if let Some(freed) = stream.advance(offset) {
+            self.scheduler.deliver(id, freed.delivered_bytes);
+            self.scheduler.discard(id, freed.skipped_bytes);
         }
         Some((id, stream))
     }
@@ -360,6 +361,9 @@ impl RemoteFetch {
         if let Some((id, stream)) = state.advance(self.reader, read.partition, read.offset) {
             match stream.peek(read) {
                 Ok(result @ (Poll::Pending | Poll::Ready(Ok(Some(_))))) => {
+                    if let Poll::Ready(Ok(Some(records))) = &result {
+                        stream.unread_offset = stream.unread_offset.max(records.next_offset);
+                    }
                     self.ask(state, id, read);
                     return result;
                 }
@@ -425,12 +429,14 @@ impl RemoteFetch {
         left.into_iter().for_each(|id| state.close(id));
     }
 
-    /// Plans and starts the downloads that the reads so far have asked for. If the request is
-    /// cancelled before this call, the next call of any fetch starts them: a fetch that waits makes
-    /// one in each `POLL_INTERVAL`.
+    /// Plans and starts the downloads that the reads so far have asked for. The reader's other
+    /// partitions count as paused. If the request is cancelled before this call, the next call of
+    /// any fetch starts the downloads: a fetch that waits makes one in each `POLL_INTERVAL`.
     #[doc(hidden)]
     pub fn start_downloads(&self) {
-        self.streams.schedule(&mut self.streams.state.lock(), None);
+        let state = &mut *self.streams.state.lock();
+        state.scheduler.end_pass(self.reader);
+        self.streams.schedule(state, None);
     }
 
     /// Returns when another read is due. Cancel safe.

@@ -42,7 +42,17 @@ pub(super) struct Stream {
     /// Cancels the turns.
     pub closed: CancellationToken,
     pub has_moved: bool,
+    /// No read has returned the records from this offset on.
+    pub unread_offset: Offset,
     next_offset: Offset,
+}
+
+/// The memory of the runs that a stream has passed.
+#[derive(Default)]
+pub(super) struct Freed {
+    pub delivered_bytes: u64,
+    /// The reader has sought to an offset behind these runs.
+    pub skipped_bytes: u64,
 }
 
 /// The stream is out of date. A new one must begin at this offset.
@@ -62,6 +72,7 @@ impl Stream {
             runs: VecDeque::new(),
             delivered_bytes: 0,
             has_moved: false,
+            unread_offset: read.offset,
             closed: CancellationToken::new(),
             next_offset: read.offset,
         }
@@ -73,20 +84,25 @@ impl Stream {
     }
 
     /// Drops the records below `offset`. Returns the freed memory, if the position has changed.
-    pub fn advance(&mut self, offset: Offset) -> Option<u64> {
+    pub fn advance(&mut self, offset: Offset) -> Option<Freed> {
         if std::mem::replace(&mut self.next_offset, offset) == offset {
             return None;
         }
         self.has_moved = true;
-        let mut freed_bytes = 0;
+        let mut freed = Freed::default();
         while let Some(run) = self
             .runs
             .pop_front_if(|run| run.batches.end_offset() <= Some(offset))
         {
-            freed_bytes += run.held_bytes;
-            self.delivered_bytes += run.batches.bytes;
+            let first = run.batches.ends.first();
+            if first.is_some_and(|(end_offset, _)| *end_offset > self.unread_offset) {
+                freed.skipped_bytes += run.held_bytes;
+            } else {
+                freed.delivered_bytes += run.held_bytes;
+                self.delivered_bytes += run.batches.bytes;
+            }
         }
-        Some(freed_bytes)
+        Some(freed)
     }
 
     pub fn peek(&self, read: &PartitionRead<'_>) -> Result<ReadResult, Restart> {
