@@ -1,0 +1,102 @@
+"""Flink and Kafka Streams read history from the bucket, with 50 ms before the first byte of each GET.
+
+Usage: frameworks.py DIRECTORY flink|kafka_streams
+"""
+
+import os
+import struct
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from cluster import Cluster, main, measured
+from machine import Machine
+from proxy import Proxy
+from topics import REMOTE, offload, producer_of
+
+FIRST_BYTE = 0.05
+RECORD_BYTES = 1000
+INPUTS, RECORDS = 32, 16000
+# The record with the number N has this timestamp plus N.
+EPOCH = int(time.time() - 3600) * 1000
+SETTINGS = "strandline.remote.bundle.segment.bytes=0\nstrandline.remote.cache.bytes=0\ngroup.initial.rebalance.delay.ms=0"
+
+
+def fill(cluster: Cluster, inputs: list[tuple[str, int]], records: int) -> None:
+    """Each value begins with the index of its input and its own number."""
+    producer, padding = producer_of(cluster, {"batch.size": 16384}), os.urandom(RECORD_BYTES - 8)
+    for index, (topic, partition) in enumerate(inputs):
+        for number in range(records):
+            producer.produce(topic, struct.pack(">II", index, number) + padding, partition=partition, timestamp=EPOCH + number)
+        assert producer.flush(300) == 0
+
+
+def run(cluster: Cluster, proxy: Proxy, program: str, *arguments: object) -> float:
+    """Runs a program on a broker with empty caches, and returns the seconds from its first record to its last."""
+    cluster.first.stop()
+    cluster.first.start()
+    proxy.downloaded, proxy.delay = 0, lambda _number: FIRST_BYTE
+    command = ["java", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", program, cluster.first.address, *map(str, arguments)]
+    seconds = float(subprocess.run(command, check=True, timeout=300, stdout=subprocess.PIPE).stdout)
+    proxy.delay = lambda _number: 0
+    return seconds
+
+
+def judge(title: str, proxy: Proxy, seconds: float, control_seconds: float) -> None:
+    delivered = INPUTS * RECORDS * RECORD_BYTES
+    speed, downloaded = control_seconds / seconds, proxy.downloaded / delivered
+    measured(f"{title}: {delivered / seconds / 1e6:.0f} MB/s, {speed:.2f} of the control's speed, {downloaded:.2f} downloaded")
+    assert speed >= 0.7 and downloaded <= 1.3
+
+
+def flink(cluster: Cluster, proxy: Proxy) -> None:
+    """Alignment slows Flink itself, so the control is the slower of an aligned local job and an unaligned remote one."""
+
+    def job(topic: str, partitions: int, records: int, first: int, drift_ms: int) -> float:
+        return run(cluster, proxy, "FlinkReplay", topic, partitions, records, first, EPOCH + first, drift_ms)
+
+    cluster.create("aligned", INPUTS, f"{REMOTE} flush.messages=1000000000")
+    fill(cluster, [("aligned", partition) for partition in range(INPUTS)], RECORDS)
+    local = job("aligned", INPUTS, RECORDS, 0, 200)
+    offload(cluster, "aligned")
+    unaligned = job("aligned", INPUTS, RECORDS, 0, 0)
+    measured(f"Flink's controls: {local:.1f} s aligned from the log, {unaligned:.1f} s unaligned from the bucket")
+    judge("Flink with watermark alignment", proxy, job("aligned", INPUTS, RECORDS, 0, 200), max(local, unaligned))
+    cluster.create("wide", 1000, f"{REMOTE} flush.messages=1000000000")
+    fill(cluster, [("wide", partition) for partition in range(1000)], 500)
+    offload(cluster, "wide")
+    began = time.monotonic()
+    job("wide", 1000, 500, 450, 0)
+    seconds = time.monotonic() - began
+    measured(f"Flink from a timestamp in 1 000 partitions: {seconds:.1f} s with all starts, {proxy.downloaded / 1e6:.0f} MB downloaded")
+
+
+def kafka_streams(cluster: Cluster, proxy: Proxy) -> None:
+    """Streams always reads in time order, so the control is the same job on local segments."""
+    topics = [f"input-{number}" for number in range(INPUTS)]
+    for topic in topics:
+        cluster.create(topic, 1, f"{REMOTE} flush.messages=1000000000")
+    fill(cluster, [(topic, 0) for topic in topics], RECORDS)
+    job = ("StreamsReplay", "input-", INPUTS, RECORDS, Path(sys.argv[1]) / "state")
+    local = run(cluster, proxy, *job)
+    for topic in topics:
+        cluster.alter(topic, "segment.ms=100")
+    for topic in topics:
+        offload(cluster, topic)
+    judge("Kafka Streams", proxy, run(cluster, proxy, *job), local)
+
+
+CASES = {"flink": ("FlinkReplay", flink), "kafka_streams": ("StreamsReplay", kafka_streams)}
+
+
+def case(machine: Machine) -> None:
+    program, scenario = CASES[sys.argv[2]]
+    # Flink loads the classes of a job again, so they must be files.
+    subprocess.run(["javac", "-proc:none", "-d", machine.directory, Path(__file__).with_name(f"{program}.java")], check=True)
+    os.environ["CLASSPATH"] += f":{machine.directory}"
+    proxy = Proxy()
+    scenario(proxy.cluster(machine, 1, SETTINGS), proxy)
+
+
+main(case)
