@@ -12,11 +12,15 @@ import struct
 import subprocess
 import sys
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
-from cluster import main, measured, metric
-from machine import STRANDLINE, page, sh, wait_for
+from cluster import Cluster, main, measured, metric
+from fetcher import Fetcher
+from machine import STRANDLINE, Machine, page, sh, wait_for
 from proxy import Proxy
 from topics import REMOTE, cpu_seconds, offload, peak_megabytes, producer_of, send
 
@@ -90,12 +94,13 @@ def remove(cluster, proxy, topic):
 
 
 def measure(cluster, proxy, title, delivered, job, delay=lambda _number: FIRST_BYTE):
-    """The work of a broker that has just started, for each delivered byte."""
+    """The work of a broker that has just started, for each delivered byte. Without `delivered`, the job returns its bytes."""
     node = cluster.first
     proxy.counts.clear()
     proxy.downloaded, proxy.delay = 0, delay
     began, cpu = time.monotonic(), cpu_seconds(node)
-    job()
+    returned = job()
+    delivered = delivered or returned
     speed = delivered / MB / (time.monotonic() - began)
     proxy.delay = lambda _number: 0
     from_disk = metric(node, "strandline_remote_cache_disk_read_bytes_total") / delivered
@@ -171,6 +176,74 @@ def segments(machine, proxy):
         restart(cluster, NO_DISK_CACHE)
         assert fetch(cluster, proxy, topic._replace(records=records + 1)).gets <= 20
         consume(cluster, topic._replace(records=records + 1))
+
+
+def in_time_order(cluster: Cluster, topic: Topic, lead_bytes: float) -> int:
+    return Fetcher(cluster.first.address, topic.name, range(topic.partitions), range(topic.records)).replay(lead_bytes / topic.record_bytes)
+
+
+def in_ranges(cluster: Cluster, topic: Topic, range_bytes: int) -> int:
+    """Four tasks read one range of each partition, each with a new connection."""
+    records = range_bytes // topic.record_bytes
+
+    def read(partition: int) -> int:
+        first = partition * 37 % ((topic.records - records) // 4)
+        return Fetcher(cluster.first.address, topic.name, [partition], range(first, first + records)).replay()
+
+    with ThreadPoolExecutor(4) as tasks:
+        return sum(tasks.map(read, range(topic.partitions)))
+
+
+def slowly(cluster: Cluster, topic: Topic) -> int:
+    """Each reader has two partitions, and takes ten responses in 20 s."""
+
+    def read(first: int) -> int:
+        return Fetcher(cluster.first.address, topic.name, [first, first + 1], range(topic.records)).replay(pause=2, fetches=10)
+
+    with ThreadPoolExecutor(topic.partitions // 2) as readers:
+        return sum(readers.map(read, range(0, topic.partitions, 2)))
+
+
+def pattern(cluster: Cluster, proxy: Proxy, topic: Topic, title: str, job: Callable[[Cluster, Topic], int]) -> Work:
+    cluster.offsets(topic.name, "latest")
+    return measure(cluster, proxy, f"{topic.name}, {title}", None, lambda: job(cluster, topic))
+
+
+SEQUENTIAL = partial(in_time_order, lead_bytes=float("inf"))
+ALIGNED = partial(in_time_order, lead_bytes=200000)
+PATTERN_TOPICS = [(32, 16 * MB), (320, 5 * MB)]
+
+
+def patterns(machine: Machine, proxy: Proxy) -> None:
+    """The ways in which stream processors and batch jobs read history, with the default memory."""
+    cluster = start(machine, proxy, NO_BUNDLES)
+    for count, partition_bytes in PATTERN_TOPICS:
+        topic = fill(cluster, "plain", count, partition_bytes, 100000)
+        for title, job, bound in [
+            ("in time order", ALIGNED, 1.3),
+            ("ranges of 3 MB", partial(in_ranges, range_bytes=3 * MB), 2),
+            ("ranges of 100 kB", partial(in_ranges, range_bytes=100000), 2),
+            (f"{count // 2} slow readers", slowly, 1.3),
+        ]:
+            restart(cluster, NO_DISK_CACHE)
+            assert pattern(cluster, proxy, topic, title, job).downloaded <= bound
+        restart(cluster, DISK_CACHE)
+        pattern(cluster, proxy, topic, "a first group", SEQUENTIAL)
+        assert pattern(cluster, proxy, topic, "a second group", SEQUENTIAL).downloaded <= 0.1
+        remove(cluster, proxy, topic)
+
+
+def pattern_speeds(machine: Machine, proxy: Proxy) -> None:
+    cluster = start(machine, proxy, f"{NO_DISK_CACHE}\n{NO_BUNDLES}")
+    for count, partition_bytes in PATTERN_TOPICS:
+        topic, speed = fill(cluster, "plain", count, partition_bytes, 100000), {}
+        for title, job in [("without pauses", SEQUENTIAL), ("in time order", ALIGNED)]:
+            rounds = [restart_with_default_intervals(cluster) or pattern(cluster, proxy, topic, title, job).speed for _ in range(3)]
+            speed[job] = sorted(rounds)[1]
+        measured(f"{count} partitions in time order: {speed[ALIGNED] / speed[SEQUENTIAL]:.2f} of the speed without pauses")
+        assert speed[ALIGNED] >= 0.7 * speed[SEQUENTIAL]
+        restart(cluster)
+        remove(cluster, proxy, topic)
 
 
 def clients(machine, proxy):
@@ -276,5 +349,5 @@ def disk(machine, proxy):
     assert measure(cluster, proxy, "the replay", 5000 * MB, lambda: consume(cluster, topic)).downloaded <= 1.2
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (partitions, keys, segments, clients, speeds, outage, disk)}
+SCENARIOS = {scenario.__name__: scenario for scenario in (partitions, keys, segments, patterns, pattern_speeds, clients, speeds, outage, disk)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))

@@ -3,10 +3,8 @@
 //! Bytes that fail their checksum are fetched again before they count as corrupt ([`loading`]).
 //! A chunk is loaded once, however many readers ask for it. [`crate::streams`] holds the chunks
 //! that are read ahead. Failures are not cached. Memory keeps the chunks that were used last
-//! (`moka`, LRU: admission by frequency would reject chunks that were just read ahead). The disk
-//! takes the chunks that memory evicts, as long as it has space and keeps up. Otherwise the disk
-//! takes only chunks that were downloaded a second time, so that one long scan does not evict the
-//! chunks that are read repeatedly. Loading, checking and decoding run on the threads that the
+//! (`moka`, LRU: admission by frequency would reject chunks that were just read ahead). [`admission`]
+//! decides which chunks the disk takes. Loading, checking and decoding run on the threads that the
 //! cache was given.
 
 #![expect(
@@ -14,6 +12,7 @@
     reason = "a released signature has the standard lock's guard"
 )]
 
+mod admission;
 mod buffer;
 mod disk;
 mod disk_threads;
@@ -163,6 +162,7 @@ struct Inner {
     throttle: Arc<Throttle>,
     governor: Arc<Governor>,
     fetched: RecentKeys,
+    waiting_writes: Arc<Semaphore>,
     stats: Arc<CacheStats>,
     tasks: TaskTracker,
     /// Cancels the loads in flight.
@@ -205,11 +205,8 @@ impl ChunkCache {
                 }
                 evicted.evictions.fetch_add(1, Ordering::Relaxed);
 
-                if let Some(disk) = &below
-                    && !disk.is_busy()
-                    && disk.has_space_for(*key, chunk.len() as u64)
-                {
-                    disk.put(*key, chunk, &writers);
+                if let Some(disk) = &below {
+                    admission::offer_evicted(disk, *key, chunk, &writers);
                 }
             })
             .build();
@@ -242,6 +239,7 @@ impl ChunkCache {
                 throttle,
                 governor,
                 fetched: RecentKeys::new(RECENT_KEYS),
+                waiting_writes: Arc::new(Semaphore::new(admission::WAITING_WRITES)),
                 stats,
                 tasks: TaskTracker::new(),
                 stop: CancellationToken::new(),

@@ -19,6 +19,12 @@ impl RecentKeys {
         }
     }
 
+    /// An estimate of the set's memory.
+    pub fn heap_bytes(&self) -> u64 {
+        let state = self.state.lock();
+        ((state.0.capacity() + state.1.capacity()) * size_of::<ChunkKey>()) as u64
+    }
+
     /// Notes a fetch; returns whether the key was there before.
     pub fn insert(&self, key: ChunkKey) -> bool {
         let mut state = self.state.lock();

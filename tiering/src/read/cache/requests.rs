@@ -152,13 +152,15 @@ impl Requests {
     }
 
     fn load_chunk(&self, segment: Arc<RemoteLogSegmentMetadata>, chunk: ChunkRange) -> Load<Bytes> {
-        let inner = self.cache.inner.clone();
+        let cache = self.cache.clone();
         let key = (segment.id, chunk.number);
-        let disk = inner.disk.clone().filter(|disk| disk.contains(key));
+        let disk = cache.inner.disk.clone().filter(|disk| disk.contains(key));
         let download = disk
             .is_none()
             .then(|| self.range(&segment, ObjectKind::Log, chunk.positions.clone()));
         async move {
+            let inner = &cache.inner;
+            let mut is_downloaded = false;
             let bytes = if let Some(disk) = disk
                 && let Some(bytes) = disk.get_from(key, chunk.skipped_bytes, chunk.crc).await
             {
@@ -181,17 +183,15 @@ impl Requests {
                         .fetch_add(u64::from(!bytes.is_empty()), Ordering::Relaxed);
                     bytes = Box::pin(inner.load_chunk(&segment, &chunk)).await?;
                 }
-                if let Some(disk) = &inner.disk
-                    && chunk.skipped_bytes == 0
-                    && inner.fetched.insert(key)
-                {
-                    disk.put(key, bytes.clone(), &inner.threads);
-                }
+                is_downloaded = true;
                 bytes
             };
             if chunk.skipped_bytes == 0 {
                 inner.chunks.insert(key, bytes.clone());
                 inner.chunks.run_pending_tasks();
+                if is_downloaded {
+                    cache.offer_downloaded(key, &bytes);
+                }
             }
             Ok(bytes)
         }

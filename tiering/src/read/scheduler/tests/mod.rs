@@ -1,5 +1,8 @@
 //! Properties of the scheduler, with readers of any speed on a simulated clock.
 
+mod consumers;
+mod patterns;
+
 use std::time::Duration;
 
 use proptest::collection::vec;
@@ -88,6 +91,7 @@ fn simulate(clients: &[Client], steps: u64) -> Vec<Partition> {
                     due[reader] = step + clients[reader].interval_steps;
                 }
             }
+            scheduler.end_pass(reader as u64);
         }
         while let Some(decision) = scheduler.decide(now_ms) {
             let (Decision::Grant { stream, .. } | Decision::Revoke(stream)) = decision;
@@ -281,6 +285,7 @@ fn keep_asking(scheduler: &mut Scheduler, streams: &[StreamId], from_ms: u64) ->
                 now_ms,
             );
         }
+        (0..2).for_each(|reader| scheduler.end_pass(reader));
         while scheduler.decide(now_ms).is_some() {}
     }
     scheduler
@@ -292,7 +297,7 @@ fn keep_asking(scheduler: &mut Scheduler, streams: &[StreamId], from_ms: u64) ->
 
 #[test]
 fn a_new_reader_gets_its_share_and_paused_streams_leave_the_spare_memory_usable() {
-    for (reader, asked_from, held) in [(1, 0, &[74, 54][..]), (0, 200, &[128])] {
+    for (reader, asked_from, held) in [(1, 0, &[74, 54][..]), (0, 200, &[127])] {
         let mut scheduler = Scheduler::new(BUDGET);
         let mut streams: Vec<_> = (0..200).map(|_| scheduler.open(0, 0)).collect();
         assert_eq!(keep_asking(&mut scheduler, &streams, 0), [96]);
@@ -312,4 +317,23 @@ fn a_limited_share_holds_for_all_partitions_of_a_reader_together() {
         .map(|number| scheduler.open(number % 2, 0))
         .collect();
     assert_eq!(keep_asking(&mut scheduler, &streams, 0), [2, 2]);
+}
+
+#[test]
+fn a_download_that_hangs_leaves_the_credit_to_the_other_partitions() {
+    let mut scheduler = Scheduler::new(BUDGET);
+    let streams = [0; 3].map(|reader| scheduler.open(reader, 0));
+    let demand = Demand {
+        missing_bytes: MIB,
+        ahead_bytes: 64 * MIB,
+    };
+    let mut grants_ms = Vec::new();
+    for now_ms in (0..=PATIENCE_MS).step_by(250) {
+        streams.iter().for_each(|id| scheduler.ask(*id, demand, now_ms));
+        scheduler.end_pass(0);
+        while scheduler.decide(now_ms).is_some() {
+            grants_ms.push(now_ms);
+        }
+    }
+    assert_eq!(grants_ms, [0, 0, PAUSED_MS]);
 }

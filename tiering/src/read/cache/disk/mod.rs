@@ -24,7 +24,7 @@ use strandline_types::RemoteLogSegmentId;
 use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
 use super::ChunkKey;
@@ -36,9 +36,6 @@ const MAGIC: &[u8; 8] = b"STRCHNK1";
 const HEADER_BYTES: usize = 16;
 /// Bytes that wait to be written; more are dropped rather than kept in memory.
 const WRITING_BYTES: usize = 16 << 20;
-
-/// Chunks that were read only once get this much of each second for their writes, so a scan is not slowed.
-const SCAN_WRITE_TIME: Duration = Duration::from_millis(100);
 /// The root directory of a file system may hold this beside the cache.
 const OF_FILE_SYSTEM: &str = "lost+found";
 
@@ -51,6 +48,14 @@ pub enum DiskCacheError {
         .0.display()
     )]
     Foreign(PathBuf),
+}
+
+/// The space that a new chunk may take.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Placement {
+    FreeSpace,
+    /// The least recently used chunks are evicted for it.
+    Anywhere,
 }
 
 #[derive(Debug)]
@@ -79,16 +84,9 @@ struct Index {
     /// The setting, or less if the file system had less space at the last measurement.
     allowed_bytes: u64,
     clock: u64,
-    /// The start of the current second, and the time that writes have taken in it.
-    write_time: Option<(Instant, Duration)>,
 }
 
 impl Index {
-    fn recent_write_time(&self) -> Option<(Instant, Duration)> {
-        self.write_time
-            .filter(|(since, _)| since.elapsed().as_secs() == 0)
-    }
-
     fn touch(&mut self, key: ChunkKey) -> bool {
         let clock = self.clock + 1;
         let Some((used, used_at, _)) = self.chunks.get_mut(&key) else {
@@ -155,7 +153,7 @@ impl DiskCache {
             measure: FileSystemSpace::of,
             resizing: Mutex::new(()),
         };
-        cache.make_space(0);
+        cache.make_space(0, Placement::Anywhere);
         Ok(cache)
     }
 
@@ -176,7 +174,7 @@ impl DiskCache {
         let shared = reserves.filter(|(other, _)| share_file_system(&self.directory, other));
         let reserved_bytes = shared.map(|(_, bytes)| bytes).max().unwrap_or(0);
         self.reserved_bytes.store(reserved_bytes, Ordering::Release);
-        self.make_space(0);
+        self.make_space(0, Placement::Anywhere);
     }
 
     /// Removes the chunks that were not used for so long. Blocks.
@@ -246,11 +244,11 @@ impl DiskCache {
         !index.chunks.contains_key(&key) && index.bytes.saturating_add(bytes) <= index.allowed_bytes
     }
 
-    pub(super) fn is_busy(&self) -> bool {
-        self.index
-            .lock()
-            .recent_write_time()
-            .is_some_and(|(_, spent)| spent > SCAN_WRITE_TIME)
+    /// An estimate of the memory for the table of chunks.
+    pub(super) fn table_bytes(&self) -> u64 {
+        let index = self.index.lock();
+        let by_key = index.chunks.capacity() * size_of::<(ChunkKey, (u64, Instant, u64))>();
+        (by_key + 2 * index.by_use.len() * size_of::<(u64, ChunkKey)>()) as u64
     }
 
     pub(super) fn contains(&self, key: ChunkKey) -> bool {
@@ -259,30 +257,45 @@ impl DiskCache {
 
     /// Writes a chunk in the background; drops it when the disk does not keep up.
     pub fn put(self: &Arc<Self>, key: ChunkKey, bytes: Bytes, threads: &Handle) {
-        let Ok(permit) = self
-            .writes
-            .clone()
-            .try_acquire_many_owned(bytes.len().min(WRITING_BYTES) as u32)
-        else {
-            return;
-        };
+        if let Some(permit) = self.try_reserve(bytes.len()) {
+            self.write(key, bytes, Placement::Anywhere, permit, threads);
+        }
+    }
+
+    pub(super) fn try_reserve(&self, length: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = length.min(WRITING_BYTES) as u32;
+        self.writes.clone().try_acquire_many_owned(bytes).ok()
+    }
+
+    /// Waits for a place among the writes, for ever if the disk hangs. Cancel safe.
+    pub(super) async fn reserve(&self, length: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = length.min(WRITING_BYTES) as u32;
+        self.writes.clone().acquire_many_owned(bytes).await.ok()
+    }
+
+    pub(super) fn write(
+        self: &Arc<Self>,
+        key: ChunkKey,
+        bytes: Bytes,
+        placement: Placement,
+        permit: OwnedSemaphorePermit,
+        threads: &Handle,
+    ) {
         let cache = self.clone();
         self.threads.write(threads, move || {
             let _permit = permit;
-            cache.store(key, &bytes);
+            cache.store(key, &bytes, placement);
         });
     }
 
-    fn store(&self, key: ChunkKey, bytes: &[u8]) {
+    fn store(&self, key: ChunkKey, bytes: &[u8], placement: Placement) {
         let length = (HEADER_BYTES + bytes.len()) as u64;
-        if !self.make_space(length) {
+        let is_repeated = matches!(placement, Placement::FreeSpace) && self.contains(key);
+        if is_repeated || !self.make_space(length, placement) {
             return;
         }
-        let began = Instant::now();
         let written = write_chunk(&self.path(key), crate::crc32c(bytes), bytes);
         let mut index = self.index.lock();
-        let (since, spent) = index.recent_write_time().unwrap_or((began, Duration::ZERO));
-        index.write_time = Some((since, spent.saturating_add(began.elapsed())));
         index.writing_bytes -= length;
         match written {
             Ok(()) => index.insert(key, length, Instant::now()),
@@ -297,7 +310,7 @@ impl DiskCache {
 
     /// Measures the file system, and evicts chunks until `length` more bytes are allowed. On success
     /// those bytes count as being written.
-    fn make_space(&self, length: u64) -> bool {
+    fn make_space(&self, length: u64, placement: Placement) -> bool {
         let _resizing = self.resizing.lock();
         // Read before the measurement, so that a write that ends in between does not count as free
         // space.
@@ -309,7 +322,11 @@ impl DiskCache {
         loop {
             let mut index = self.index.lock();
             // Nothing is evicted for a chunk that cannot fit.
-            let fits = index.writing_bytes + length <= index.allowed_bytes;
+            let kept = match placement {
+                Placement::FreeSpace => index.bytes,
+                Placement::Anywhere => 0,
+            };
+            let fits = kept + index.writing_bytes + length <= index.allowed_bytes;
             let added = if fits { length } else { 0 };
             let is_within = index.bytes + index.writing_bytes + added <= index.allowed_bytes;
             let oldest = if is_within { None } else { index.pop_oldest() };
@@ -425,143 +442,4 @@ fn read_chunk(path: &Path, skipped_bytes: u64, wanted_crc: u32) -> Option<Bytes>
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn key(n: u128) -> ChunkKey {
-        (RemoteLogSegmentId(Uuid::from_u128(n << 120)), 7)
-    }
-
-    fn insert(cache: &DiskCache, n: u128, bytes: &[u8]) {
-        cache.store(key(n), bytes);
-    }
-
-    fn size_of(path: &Path) -> u64 {
-        match fs::read_dir(path) {
-            Ok(entries) => entries.map(|entry| size_of(&entry.unwrap().path())).sum(),
-            Err(_) => path.metadata().map_or(0, |metadata| metadata.len()),
-        }
-    }
-
-    /// A disk of 16,000 bytes that holds everything in the parent of the cache's directory.
-    fn small_disk(cache: &Path) -> io::Result<FileSystemSpace> {
-        let disk = cache.parent().ok_or(io::ErrorKind::NotFound)?;
-        Ok(FileSystemSpace {
-            total_bytes: 16_000,
-            available_bytes: 16_000_u64.saturating_sub(size_of(disk)),
-        })
-    }
-
-    #[tokio::test]
-    async fn the_cache_stays_out_of_the_reserve_and_shrinks_when_the_log_grows() {
-        let disk = tempfile::tempdir().unwrap();
-        let cache = Arc::new(DiskCache {
-            measure: small_disk,
-            ..DiskCache::open(&disk.path().join("cache"), u64::MAX).unwrap()
-        });
-        let body = vec![5u8; 1000 - HEADER_BYTES];
-        let crc = crate::crc32c(&body);
-        // With the headroom, 6,000 bytes stay free.
-        let measure = || cache.respect_reserve([disk.path()].into_iter(), 5000);
-        measure();
-        for n in 1..=30 {
-            insert(&cache, n, &body);
-            assert_eq!(size_of(disk.path()), n.min(10) as u64 * 1000);
-        }
-        assert!(!cache.has_space_for(key(31), 1000));
-        let log = disk.path().join("log");
-        fs::write(&log, vec![0; 5500]).unwrap();
-        measure();
-        assert_eq!(size_of(disk.path()), 9500);
-        assert!(cache.get(key(26), crc).await.is_none());
-        assert_eq!(cache.get(key(27), crc).await.unwrap(), body);
-        fs::write(&log, vec![0; 11_000]).unwrap();
-        insert(&cache, 31, &body);
-        assert_eq!(size_of(disk.path()), 11_000);
-        // The reserve of another file system does not count.
-        cache.respect_reserves([(Path::new("/dev/null"), 5000), (disk.path(), 0)].into_iter());
-        insert(&cache, 31, &body);
-        assert_eq!(cache.get(key(31), crc).await.unwrap(), body);
-    }
-
-    #[test]
-    fn a_failed_write_leaves_no_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let cache = DiskCache::open(directory.path(), 1 << 20).unwrap();
-        fs::create_dir_all(cache.path(key(1))).unwrap();
-        insert(&cache, 1, b"hello");
-        assert_eq!(size_of(directory.path()), 0);
-        assert_eq!((cache.bytes(), cache.index.lock().writing_bytes), (0, 0));
-    }
-
-    #[tokio::test]
-    async fn the_least_recently_used_chunk_goes_and_the_rest_survives_a_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let body = vec![5u8; 1000];
-        let crc = crate::crc32c(&body);
-        let cache = Arc::new(DiskCache::open(directory.path(), 3200).unwrap());
-        for n in 1..=3 {
-            insert(&cache, n, &body);
-        }
-        assert!(cache.get(key(1), crc).await.is_some());
-        insert(&cache, 4, &body);
-        assert!(cache.get(key(2), crc).await.is_none());
-        assert_eq!(cache.bytes(), 3 * 1016);
-        let left_over = format!("01/{}-0.tmp", RemoteLogSegmentId(Uuid::from_u128(1)));
-        fs::write(directory.path().join(&left_over), b"left over").unwrap();
-        let cache = Arc::new(DiskCache::open(directory.path(), 3200).unwrap());
-        for n in [1, 3, 4] {
-            assert_eq!(cache.get(key(n), crc).await.unwrap(), body);
-        }
-        assert!(!directory.path().join(&left_over).exists());
-    }
-
-    #[test]
-    fn a_directory_with_a_foreign_file_is_refused_and_nothing_in_it_is_touched() {
-        let foreign = [
-            "t-0/00000000000000000000.log",
-            "__cluster_metadata/log",
-            "01/00000000000000000000.log",
-            "01/x.tmp",
-            "meta.properties",
-            "01",
-            "photos/1.jpg",
-        ];
-        for name in foreign {
-            let directory = tempfile::tempdir().unwrap();
-            let unfinished = format!("02/{}-0.tmp", RemoteLogSegmentId(Uuid::from_u128(2)));
-            for file in [name, &unfinished] {
-                let path = directory.path().join(file);
-                fs::create_dir_all(path.parent().unwrap()).unwrap();
-                fs::write(&path, b"not ours").unwrap();
-            }
-            let checked = DiskCache::check(directory.path()).unwrap_err();
-            let refused = DiskCache::open(directory.path(), 0).unwrap_err();
-            assert_eq!(checked.to_string(), refused.to_string());
-            assert!(matches!(&refused, DiskCacheError::Foreign(_)), "{refused}");
-            for file in [name, &unfinished] {
-                let kept = fs::read(directory.path().join(file)).unwrap();
-                assert_eq!(kept, b"not ours", "{file}");
-            }
-        }
-        let mounted = tempfile::tempdir().unwrap();
-        fs::create_dir(mounted.path().join("lost+found")).unwrap();
-        DiskCache::check(mounted.path()).unwrap();
-        DiskCache::check(&mounted.path().join("not-there")).unwrap();
-        DiskCache::open(mounted.path(), 0).unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_corrupt_chunk_is_a_miss_and_is_removed() {
-        let directory = tempfile::tempdir().unwrap();
-        let cache = Arc::new(DiskCache::open(directory.path(), 1 << 20).unwrap());
-        insert(&cache, 1, b"hello");
-        let path = cache.path(key(1));
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[17] ^= 1;
-        fs::write(&path, bytes).unwrap();
-        assert!(cache.get(key(1), crate::crc32c(b"hello")).await.is_none());
-        assert!(!path.exists());
-        assert_eq!(cache.bytes(), 0);
-    }
-}
+mod tests;
