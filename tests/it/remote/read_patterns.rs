@@ -53,7 +53,10 @@ async fn fill(broker: &TestBroker, topic: &str, partitions: i32, records: i64) {
         ("local.retention.bytes", "0"),
         ("flush.messages", "1000000"),
     ];
-    client.create_topic(topic, partitions, &configs).await.unwrap();
+    client
+        .create_topic(topic, partitions, &configs)
+        .await
+        .unwrap();
     for partition in 0..partitions {
         for first in (0..records).step_by(BATCH_RECORDS) {
             let record = |offset| RecordToWrite {
@@ -155,7 +158,11 @@ impl Consumer {
         self.session_id = response.session_id;
         self.session_epoch += 1;
         let before = self.returned_bytes;
-        for data in response.responses.into_iter().flat_map(|one| one.partitions) {
+        for data in response
+            .responses
+            .into_iter()
+            .flat_map(|one| one.partitions)
+        {
             assert_eq!(data.error_code, 0);
             let partition = data.partition_index;
             let mut bytes = data.records.unwrap_or_default();
@@ -259,7 +266,12 @@ async fn sixteen_slow_readers_download_each_byte_about_once() {
         let consumer = Consumer::open(&broker, "t", partition..partition + 1, 0..600).await;
         consumer.replay(0, Duration::from_secs(3)).await
     };
-    let reading = async { join_all((0..16).map(&read)).await.into_iter().sum::<usize>() };
+    let reading = async {
+        join_all((0..16).map(&read))
+            .await
+            .into_iter()
+            .sum::<usize>()
+    };
     let ratio = download_ratio(&broker, reading).await;
     assert!((0.99..=1.3).contains(&ratio), "{ratio}");
     broker.stop().await;

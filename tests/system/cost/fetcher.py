@@ -30,7 +30,7 @@ class Fetcher:
         self.positions = dict.fromkeys(partitions, offsets.start)
 
     def replay(self, lead: float = float("inf"), pause: float = 0, fetches: float = float("inf")) -> int:
-        """Pauses the partitions that are more than `lead` records ahead, and sleeps after each response. Returns the bytes of the responses."""
+        """Pauses the partitions that are over `lead` records ahead, and sleeps after each response. Returns the bytes received."""
         returned = 0
         with self.socket, self.responses:
             while self.positions and fetches:

@@ -349,5 +349,5 @@ def disk(machine, proxy):
     assert measure(cluster, proxy, "the replay", 5000 * MB, lambda: consume(cluster, topic)).downloaded <= 1.2
 
 
-SCENARIOS = {scenario.__name__: scenario for scenario in (partitions, keys, segments, patterns, pattern_speeds, clients, speeds, outage, disk)}
+SCENARIOS = {one.__name__: one for one in (partitions, keys, segments, patterns, pattern_speeds, clients, speeds, outage, disk)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))

@@ -16,7 +16,10 @@ impl ChunkCache {
             ("remote-indexes", inner.indexes.weighted_size()),
             ("remote-side-objects", inner.sides.weighted_size()),
             ("remote-manifest-pages", inner.pages.weighted_size()),
-            ("remote-disk-cache-tables", disk_table_bytes + inner.fetched.heap_bytes()),
+            (
+                "remote-disk-cache-tables",
+                disk_table_bytes + inner.fetched.heap_bytes(),
+            ),
         ]
     }
 }

@@ -200,7 +200,9 @@ fn wanted_bytes(
 /// The bytes that the reader may download beyond those that it holds, unless a fetch needs more.
 fn allowed_bytes(reader: &Reader, stream: &Stream, limits: Limits, part_bytes: Option<u64>) -> u64 {
     // An object that hangs must not use up the credit of the reader's other partitions.
-    let held_bytes = reader.held_bytes.saturating_sub(reader.abandoned_bytes + reader.late_bytes);
+    let held_bytes = reader
+        .held_bytes
+        .saturating_sub(reader.abandoned_bytes + reader.late_bytes);
     let of_credit_bytes = credit_bytes(reader, limits).saturating_sub(held_bytes);
     if part_bytes.is_none() {
         return of_credit_bytes;

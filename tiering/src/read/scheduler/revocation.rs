@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 
 use super::candidate::pausable_bytes;
-use super::{ABANDONED_MS, Candidate, PATIENCE_MS, PAUSED_MS, Reader, Scheduler, Shares, Stream, StreamId};
+use super::{
+    ABANDONED_MS, Candidate, PATIENCE_MS, PAUSED_MS, Reader, Scheduler, Shares, Stream, StreamId,
+};
 
 /// A reader has this long to get back within its share, if another one lacks memory.
 const GRACE_MS: u64 = 5_000;
@@ -77,7 +79,11 @@ impl Scheduler {
                 && reader.has_paused(stream)
                 && (stream.has_delivered || stream.demand.ahead_bytes > 0)
         };
-        let mut paused: Vec<_> = self.streams.iter().filter(|(_, one)| is_victim(one)).collect();
+        let mut paused: Vec<_> = self
+            .streams
+            .iter()
+            .filter(|(_, one)| is_victim(one))
+            .collect();
         paused.sort_by_key(|(_, stream)| Reverse(stream.held_bytes));
         let mut victims = Vec::new();
         let mut freed_bytes = 0;
@@ -92,12 +98,7 @@ impl Scheduler {
     }
 
     /// A stream whose reader waits for its first records keeps its memory, however slow the store is.
-    fn victim(
-        &self,
-        waiting: &[Candidate],
-        shares: &Shares,
-        now_ms: u64,
-    ) -> Option<StreamId> {
+    fn victim(&self, waiting: &[Candidate], shares: &Shares, now_ms: u64) -> Option<StreamId> {
         let of_all = Pressure::of(waiting.iter(), now_ms);
         let of_modest = Pressure::of(waiting.iter().filter(|one| !one.is_crowding), now_ms);
         let holding = self

@@ -132,17 +132,26 @@ impl Broker {
     fn close(&mut self, id: StreamId) {
         self.scheduler.close(id);
         let key = self.downloads.remove(&id).unwrap().key;
-        self.partitions.get_mut(&key).unwrap().retain(|other| *other != id);
+        self.partitions
+            .get_mut(&key)
+            .unwrap()
+            .retain(|other| *other != id);
     }
 
     fn stream(&mut self, progress: &Progress, partition: usize) -> StreamId {
         let key = (progress.reader, partition);
         let position = progress.positions[partition];
         let own = self.partitions.entry(key).or_default();
-        if let Some(id) = own.iter().find(|id| self.downloads[*id].position == position) {
+        if let Some(id) = own
+            .iter()
+            .find(|id| self.downloads[*id].position == position)
+        {
             return *id;
         }
-        let replaced = own.iter().copied().min_by_key(|id| self.downloads[id].arrived_bytes);
+        let replaced = own
+            .iter()
+            .copied()
+            .min_by_key(|id| self.downloads[id].arrived_bytes);
         let replaced = replaced.filter(|_| own.len() > 1);
         let id = self.scheduler.open(progress.reader, 0);
         own.push(id);
@@ -160,7 +169,12 @@ impl Broker {
     }
 
     /// One pass of a fetch. Returns the bytes of each partition that has any.
-    fn pass(&mut self, progress: &Progress, partitions: &[usize], now_ms: u64) -> Vec<(usize, u64)> {
+    fn pass(
+        &mut self,
+        progress: &Progress,
+        partitions: &[usize],
+        now_ms: u64,
+    ) -> Vec<(usize, u64)> {
         let mut left_bytes = FETCH_BYTES;
         let mut found = Vec::new();
         for partition in partitions {
@@ -226,7 +240,10 @@ impl Broker {
 
     fn receive(&mut self, now_ms: u64) {
         let later = self.arrivals.split_off(&(now_ms + 1));
-        for (id, bytes) in std::mem::replace(&mut self.arrivals, later).into_values().flatten() {
+        for (id, bytes) in std::mem::replace(&mut self.arrivals, later)
+            .into_values()
+            .flatten()
+        {
             if let Some(download) = self.downloads.get_mut(&id) {
                 download.arrived_bytes += bytes;
             }
@@ -274,7 +291,10 @@ impl Broker {
         };
         progress.consumer.more_ranges = left;
         if progress.consumer.reconnects {
-            let own = self.downloads.iter().filter(|(_, one)| one.key.0 == progress.reader);
+            let own = self
+                .downloads
+                .iter()
+                .filter(|(_, one)| one.key.0 == progress.reader);
             let own: Vec<_> = own.map(|(id, _)| *id).collect();
             own.into_iter().for_each(|id| self.close(id));
             progress.reader += 1 << 32;
@@ -296,7 +316,11 @@ pub fn replay(consumers: &[Consumer], limit_ms: u64) -> Outcome {
         reader,
         positions: vec![0; consumer.partitions],
         range_end: consumer.range_bytes,
-        log_end: if consumer.more_ranges > 0 { u64::MAX } else { consumer.range_bytes },
+        log_end: if consumer.more_ranges > 0 {
+            u64::MAX
+        } else {
+            consumer.range_bytes
+        },
         history: VecDeque::new(),
         fetch: None,
         due_ms: consumer.start_ms,

@@ -329,7 +329,9 @@ fn a_download_that_hangs_leaves_the_credit_to_the_other_partitions() {
     };
     let mut grants_ms = Vec::new();
     for now_ms in (0..=PATIENCE_MS).step_by(250) {
-        streams.iter().for_each(|id| scheduler.ask(*id, demand, now_ms));
+        streams
+            .iter()
+            .for_each(|id| scheduler.ask(*id, demand, now_ms));
         scheduler.end_pass(0);
         while scheduler.decide(now_ms).is_some() {
             grants_ms.push(now_ms);

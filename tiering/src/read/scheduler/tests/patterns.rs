@@ -15,7 +15,10 @@ fn a_sequential_replay_downloads_each_byte_once_in_large_gets() {
         let outcome = replay(&[sequential(partitions, range_bytes)], LIMIT_MS);
         assert_eq!(outcome.downloaded_bytes, partitions as u64 * range_bytes);
         assert_eq!(outcome.delivered_bytes, outcome.downloaded_bytes);
-        assert!(outcome.gets <= gets && outcome.speed() >= bytes_per_ms, "{outcome:?}");
+        assert!(
+            outcome.gets <= gets && outcome.speed() >= bytes_per_ms,
+            "{outcome:?}"
+        );
     }
 }
 
@@ -30,7 +33,10 @@ fn beside_sequential(consumer: Consumer) -> (Outcome, f64) {
     let control = sequential(consumer.partitions, consumer.range_bytes);
     let outcome = replay(&[consumer], LIMIT_MS);
     assert!(outcome.elapsed_ms < LIMIT_MS, "{consumer:?}: {outcome:?}");
-    (outcome, outcome.speed() / replay(&[control], LIMIT_MS).speed())
+    (
+        outcome,
+        outcome.speed() / replay(&[control], LIMIT_MS).speed(),
+    )
 }
 
 #[test]
@@ -108,7 +114,7 @@ fn ranges_of_any_length_waste_a_fixed_part_of_their_bytes() {
 fn slow_readers_lose_no_download_and_read_little_ahead() {
     for (count, partitions) in [(16, 1), (16, 8), (160, 1), (160, 2)] {
         for sleep_ms in [1_000, 3_000] {
-            let slow = |number| Consumer {
+            let slow = |number: u64| Consumer {
                 start_ms: 30 * number,
                 sleep_ms,
                 ..sequential(partitions, 1_000_000 * MB)
