@@ -59,7 +59,24 @@ pub(super) struct Injected {
     pub part: String,
     /// How many more.
     pub times: u32,
+    /// Only each `every`-th matching request fails.
+    pub every: u32,
+    pub matches: u32,
     pub fault: Fault,
+}
+
+impl Injected {
+    /// The fault of a request, if it is its turn.
+    fn strike(&mut self, method: &Method, path_and_query: &str) -> Option<Fault> {
+        let is_match = self.times > 0
+            && self.method.as_ref().is_none_or(|own| own == method)
+            && path_and_query.contains(&self.part);
+        self.matches += u32::from(is_match);
+        (is_match && self.matches.is_multiple_of(self.every)).then(|| {
+            self.times -= 1;
+            self.fault.clone()
+        })
+    }
 }
 
 /// A response that ends in the middle of its body, so that the client sees a broken connection.
@@ -124,15 +141,8 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
             let page = "<Error><Code>InvalidAccessKeyId</Code></Error>";
             return (StatusCode::FORBIDDEN, page).into_response();
         }
-        let matching = store.faults.iter_mut().find(|injected| {
-            injected.times > 0
-                && injected.method.as_ref().is_none_or(|m| *m == method)
-                && whole.contains(&injected.part)
-        });
-        matching.map(|injected| {
-            injected.times -= 1;
-            injected.fault.clone()
-        })
+        let mut faults = store.faults.iter_mut();
+        faults.find_map(|injected| injected.strike(&method, &whole))
     };
     match &fault {
         Some(Fault::SlowDown) => return error(503, "SlowDown"),

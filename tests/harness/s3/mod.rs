@@ -95,10 +95,22 @@ impl S3Server {
     /// The next `times` requests with this method (`*`: any; deleting many objects is a DELETE here too) whose path and query
     /// contain `part` fail in this way.
     pub fn inject(&self, method: &str, part: &str, times: u32, fault: Fault) {
+        self.add_fault(method, part, times, 1, fault);
+    }
+
+    /// As [`Self::inject`], for each `every`-th matching request from now on. The other requests meet
+    /// the faults that are injected later, so a slow tail comes before the latency of all.
+    pub fn inject_every(&self, method: &str, part: &str, every: u32, fault: Fault) {
+        self.add_fault(method, part, u32::MAX, every, fault);
+    }
+
+    fn add_fault(&self, method: &str, part: &str, times: u32, every: u32, fault: Fault) {
         self.lock().faults.push(Injected {
             method: (method != "*").then(|| method.parse().expect("a method")),
             part: part.to_owned(),
             times,
+            every,
+            matches: 0,
             fault,
         });
     }
