@@ -20,6 +20,7 @@ use object_store::{
 use strandline_types::sync::Mutex;
 
 use crate::cost::Traffic;
+use crate::store::{Access, StorePolicy, is_unsent};
 
 pub use accounts::{Account, as_check};
 
@@ -84,6 +85,9 @@ impl Meter {
     }
 
     fn count_for<T>(&self, account: Account, operation: Operation, bytes: u64, result: &Result<T>) {
+        if result.as_ref().is_err_and(is_unsent) {
+            return;
+        }
         self.bill(account, operation, if result.is_ok() { bytes } else { 0 });
         let counter = &self.counters[operation as usize];
         match result {
@@ -120,11 +124,28 @@ impl Meter {
 pub struct MeteredStore {
     inner: Arc<dyn ObjectStore>,
     meter: Arc<Meter>,
+    policy: Arc<StorePolicy>,
 }
 
 impl MeteredStore {
     pub fn new(inner: Arc<dyn ObjectStore>, meter: Arc<Meter>) -> Self {
-        Self { inner, meter }
+        Self {
+            inner,
+            meter,
+            policy: Arc::default(),
+        }
+    }
+
+    /// A client whose GETs and PUTs also count towards the health of its store.
+    pub(crate) fn watched(
+        inner: Arc<dyn ObjectStore>,
+        meter: &Arc<Meter>,
+        policy: &Arc<StorePolicy>,
+    ) -> Arc<dyn ObjectStore> {
+        Arc::new(Self {
+            policy: policy.clone(),
+            ..Self::new(inner, meter.clone())
+        })
     }
 }
 
@@ -143,7 +164,11 @@ impl ObjectStore for MeteredStore {
         options: PutOptions,
     ) -> Result<PutResult> {
         let bytes = payload.content_length() as u64;
-        let result = self.inner.put_opts(location, payload, options).await;
+        let put = self.inner.put_opts(location, payload, options);
+        let result = self
+            .policy
+            .watch_call(Access::Write, location, bytes, put)
+            .await;
         self.meter
             .count_for(Account::of(location), Operation::Put, bytes, &result);
         result
@@ -171,7 +196,8 @@ impl ObjectStore for MeteredStore {
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         let has_body = !options.head;
-        let result = self.inner.get_opts(location, options).await;
+        let get = self.inner.get_opts(location, options);
+        let result = self.policy.watch_call(Access::Read, location, 0, get).await;
         let bytes = result
             .as_ref()
             .ok()

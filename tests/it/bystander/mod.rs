@@ -5,6 +5,7 @@
 
 mod connections;
 mod coordinators;
+mod failing_store;
 mod fetch_sessions;
 mod full_pools;
 #[cfg(target_os = "linux")]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::StreamExt;
 use object_store::path::Path;
@@ -10,13 +9,11 @@ use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 use thiserror::Error;
 
 use super::schedule::is_unfinished;
-use crate::store::{ObjectError, RemoteStore, describe};
+use crate::store::{Caller, MANY_KEYS, ObjectError, RemoteStore, describe};
 use crate::upload::PART_BYTES;
 
 /// Keys of one call. Every store with bulk deletes takes this many in one request, so results line up with keys.
 const KEYS_AT_ONCE: usize = 250;
-/// For each result: a store without bulk deletes takes one request for each key.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why an object of a released entry is still in the store.
 #[derive(Clone, Debug, Error)]
@@ -41,19 +38,19 @@ fn failure(reason: String) -> object_store::Error {
 async fn delete_keys(store: &RemoteStore, keys: &[Path]) -> Vec<object_store::Result<()>> {
     let input = futures::stream::iter(keys.to_vec()).map(Ok).boxed();
     let mut responses = store.deletes.client().delete_stream(input);
+    // For each result: a store without bulk deletes takes one request for each key.
+    let limit = Caller::in_effect().limit_of(0).max(MANY_KEYS);
     let mut results = Vec::new();
     while results.len() < keys.len() {
-        results.push(
-            match tokio::time::timeout(CALL_TIMEOUT, responses.next()).await {
-                Ok(None) => break,
-                Ok(Some(Ok(_) | Err(object_store::Error::NotFound { .. }))) => Ok(()),
-                Ok(Some(Err(error))) => Err(error),
-                Err(_) => {
-                    results.push(Err(failure(format!("no response within {CALL_TIMEOUT:?}"))));
-                    break;
-                }
-            },
-        );
+        results.push(match tokio::time::timeout(limit, responses.next()).await {
+            Ok(None) => break,
+            Ok(Some(Ok(_) | Err(object_store::Error::NotFound { .. }))) => Ok(()),
+            Ok(Some(Err(error))) => Err(error),
+            Err(_) => {
+                results.push(Err(failure(format!("no response within {limit:?}"))));
+                break;
+            }
+        });
     }
     if results.len() < keys.len() && results.iter().all(Result::is_ok) {
         return vec![Err(failure("no result for some keys".into()))];

@@ -72,7 +72,6 @@ impl Bucket {
                 let hint = "look at GOOGLE_CLOUD_PROJECT and strandline.remote.store.region";
                 Err(failed(format!("{} ({hint})", describe_text(&text)), false))
             }
-            (429 | 500.., _) => Err(failed(describe_text(&text), true)),
             _ => Err(failed(describe_text(&text), false)),
         }
     }

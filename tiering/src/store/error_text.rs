@@ -9,6 +9,11 @@ use super::config::{SETTINGS_PREFIX, STORE_SETTINGS, store_setting};
 /// Characters of a body, or of an error's text, that are repeated.
 const MAX_CHARS: usize = 300;
 
+/// Begins the description of status 503 or 429, so that a description can be classified too.
+const THROTTLED: &str = "the object store is busy";
+/// Ends the error of a request that the store's back-off has kept from being sent.
+pub(super) const NOT_SENT: &str = "(not sent, because the store keeps failing)";
+
 /// The API that a bucket is reached through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Service {
@@ -50,6 +55,43 @@ pub fn describe(error: &object_store::Error) -> String {
 }
 
 pub(super) fn describe_text(text: &str) -> String {
+    let cause = describe_cause(text);
+    if matches!(status_in(text), Some(429 | 503)) && !is_of_token(text) {
+        return format!("{THROTTLED}: {cause}");
+    }
+    cause
+}
+
+/// Whether the cause of an error is that the store has asked for patience. Such an error says
+/// nothing about an object. The released errors keep a store's response only as text.
+#[doc(hidden)]
+pub fn is_throttling(error: &dyn std::fmt::Display) -> bool {
+    error.to_string().contains(THROTTLED)
+}
+
+/// Whether a call has failed without a request to the store, so that nothing is billed.
+pub(crate) fn is_unsent(error: &object_store::Error) -> bool {
+    error.to_string().contains(NOT_SENT)
+}
+
+pub(super) fn lacks_credentials(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    is_of_token(&text) || text.contains("credentials error")
+}
+
+/// The parts of an error's body that [`describe`] uses.
+pub(super) fn shortened(body: &str) -> String {
+    match error_of_s3(body).filter(|_| !is_web_page(body)) {
+        Some((code, message)) => format!(
+            "<Error><Code>{}</Code><Message>{}</Message></Error>",
+            one_line(code),
+            one_line(message)
+        ),
+        None => one_line(body),
+    }
+}
+
+fn describe_cause(text: &str) -> String {
     if is_web_page(text) {
         return format!(
             "the response is a web page, not from an object store: {}",

@@ -75,6 +75,7 @@ pub(super) fn connect(
     let uploads = build(Timeouts::uploads(), &connector)?;
     let url = Url::parse(&format!("{base_url}/{bucket}"));
     Ok(Clients {
+        policy: connector.policy.clone(),
         reads: build(Timeouts::reads(), &connector)?,
         ways: vec![way],
         single_deletes: None,

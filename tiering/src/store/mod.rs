@@ -1,5 +1,6 @@
 //! Connecting to the object store: clients over one bucket (uploads patient, reads impatient, and those that copies are
-//! sent with). Read next: [`probe`], which says what does not work before anything depends on it; [`proof`]; [`bucket`].
+//! sent with). Read next: [`policy`], which has the deadlines, back-offs and hedges of all callers; [`probe`], which says
+//! what does not work before anything depends on it; [`proof`]; [`bucket`].
 
 mod azure;
 mod bucket;
@@ -11,6 +12,7 @@ mod earlier_places;
 mod environment;
 mod google;
 pub(crate) mod objects;
+mod policy;
 mod pool;
 mod probe;
 mod proof;
@@ -53,13 +55,18 @@ pub use config::{STORE_SETTINGS, store_setting};
 use config::{split_bucket, split_url};
 use deletes::Deletes;
 use environment::Environment;
+#[doc(hidden)]
+pub use error_text::is_throttling;
 pub use error_text::{describe, one_line};
-pub(crate) use error_text::{is_transient, is_unknown_upload};
+pub(crate) use error_text::{is_transient, is_unknown_upload, is_unsent};
 pub(crate) use objects::{ObjectError, read_checked};
+pub(crate) use policy::{Access, StorePolicy};
+#[doc(hidden)]
+pub use policy::{Caller, Failing, Failure, StoreHealth};
 use proof::Way;
 pub use proof::{Copies, Proof};
 pub use range_stream::RangeStream;
-pub(crate) use timeouts::{COMPLETION, limit_of};
+pub(crate) use timeouts::{COMPLETION, MANY_KEYS};
 
 const UNCHECKED: &str = "the object store has not responded to the check of the prefix yet";
 const REFUSED: &str = "the prefix is not known to belong to this cluster; the broker's log has the cause and the remedy";
@@ -127,19 +134,22 @@ impl StoreError {
 /// The bucket, as the rest of this crate uses it.
 #[derive(Clone, Debug)]
 pub struct RemoteStore {
-    /// For what carries many bytes to the store: long time-outs, many retries.
+    /// For what carries many bytes to the store: long time-outs.
     pub uploads: Arc<dyn ObjectStore>,
-    /// For all else: short time-outs, few retries.
+    /// For all else: short time-outs.
     pub reads: Arc<dyn ObjectStore>,
     /// The clients that segments are sent with.
     pub copies: Arc<Copies>,
     pub deletes: Arc<Deletes>,
     pub keys: KeySpace,
     pub meter: Arc<Meter>,
+    policy: Arc<StorePolicy>,
     url: String,
     place: String,
     /// The prefix is known to be this cluster's; until then nothing is copied to it and nothing deleted that no entry names.
     is_owned: Arc<AtomicBool>,
+    /// Another quorum has taken the prefix.
+    is_refused: Arc<AtomicBool>,
     /// The reason while `is_owned` is false.
     obstacle: Arc<Mutex<String>>,
     /// Absent for a directory and for memory.
@@ -165,6 +175,7 @@ struct Clients {
     /// Sends the requests of `api`.
     direct: HttpClient,
     api: BucketApi,
+    policy: Arc<StorePolicy>,
 }
 
 impl RemoteStore {
@@ -251,8 +262,19 @@ impl RemoteStore {
         place: String,
         meter: Arc<Meter>,
     ) -> Self {
-        let uploads: Arc<dyn ObjectStore> = Arc::new(MeteredStore::new(uploads, meter.clone()));
-        let reads: Arc<dyn ObjectStore> = Arc::new(MeteredStore::new(reads, meter.clone()));
+        Self::assemble(uploads, reads, prefix, place, meter, Arc::default())
+    }
+
+    fn assemble(
+        uploads: Arc<dyn ObjectStore>,
+        reads: Arc<dyn ObjectStore>,
+        prefix: &str,
+        place: String,
+        meter: Arc<Meter>,
+        policy: Arc<StorePolicy>,
+    ) -> Self {
+        let uploads = MeteredStore::watched(uploads, &meter, &policy);
+        let reads = MeteredStore::watched(reads, &meter, &policy);
         Self {
             copies: Arc::new(Copies::local(uploads.clone())),
             uploads,
@@ -260,9 +282,11 @@ impl RemoteStore {
             reads,
             keys: KeySpace::new(prefix),
             meter,
+            policy,
             url: place.clone(),
             place,
             is_owned: Arc::default(),
+            is_refused: Arc::default(),
             obstacle: Arc::new(Mutex::new(UNCHECKED.to_owned())),
             bucket: None,
             directory: None,
@@ -319,8 +343,8 @@ impl RemoteStore {
             Some(endpoint) => format!("{} ({endpoint})", config.url),
             None => config.url.clone(),
         };
-        let metered =
-            |client| -> Arc<dyn ObjectStore> { Arc::new(MeteredStore::new(client, meter.clone())) };
+        let policy = clients.policy;
+        let metered = |client| MeteredStore::watched(client, &meter, &policy);
         let ways = clients.ways.into_iter().map(|way| Way {
             name: way.name,
             client: metered(way.client),
@@ -332,7 +356,14 @@ impl RemoteStore {
             direct: clients.direct,
             meter: meter.clone(),
         };
-        let store = Self::over(clients.uploads, clients.reads, prefix, place, meter.clone());
+        let store = Self::assemble(
+            clients.uploads,
+            clients.reads,
+            prefix,
+            place,
+            meter.clone(),
+            policy.clone(),
+        );
         Self {
             copies: Arc::new(Copies::remote(store.uploads.clone(), ways.collect())),
             deletes: Arc::new(Deletes::new(store.reads.clone(), single_deletes)),
@@ -353,13 +384,21 @@ impl RemoteStore {
     }
 
     pub fn set_owned(&self) {
+        self.is_refused.store(false, Ordering::Release);
         self.is_owned.store(true, Ordering::Release);
     }
 
     /// Another quorum has taken the prefix.
     pub fn clear_owned(&self) {
         self.note_obstacle(REFUSED.to_owned());
+        self.is_refused.store(true, Ordering::Release);
         self.is_owned.store(false, Ordering::Release);
+    }
+
+    /// True from [`Self::clear_owned`] until [`Self::set_owned`].
+    #[doc(hidden)]
+    pub fn is_refused(&self) -> bool {
+        self.is_refused.load(Ordering::Acquire)
     }
 
     /// The reason for which the broker does not use the prefix; `None` if it does.

@@ -8,7 +8,7 @@ use object_store::{GetOptions, ObjectStoreExt};
 use strandline_types::ObjectName;
 use thiserror::Error;
 
-use super::{RemoteStore, describe, limit_of};
+use super::{Caller, RemoteStore, describe, is_throttling};
 use crate::upload::PART_BYTES;
 
 #[derive(Clone, Debug, Error)]
@@ -119,7 +119,7 @@ pub async fn read_range(
         range: range.clone().map(Into::into),
         ..GetOptions::default()
     };
-    let limit = limit_of(length.unwrap_or(PART_BYTES as u64));
+    let limit = Caller::in_effect().limit_of(length.unwrap_or(PART_BYTES as u64));
     let reading = async { store.reads.get_opts(&path, options).await?.bytes().await };
     match tokio::time::timeout(limit, reading).await {
         Err(_) => Err(ObjectError::Unreadable(
@@ -128,6 +128,7 @@ pub async fn read_range(
         )),
         Ok(Ok(bytes)) if length.is_none_or(|length| length == bytes.len() as u64) => Ok(bytes),
         Ok(Ok(_)) => Err(ObjectError::Corrupt(object.clone())),
+        Ok(Err(error)) if is_throttling(&describe(&error)) => Err(ObjectError::of(object, &error)),
         Ok(Err(error)) => match range {
             Some(range)
                 if object_size(stores, object)

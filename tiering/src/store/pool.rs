@@ -25,8 +25,12 @@ const SUSPICIOUS_SILENCE: Duration = Duration::from_secs(2);
 pub(super) struct PoolGeneration(Arc<AtomicU64>);
 
 impl PoolGeneration {
+    pub(super) fn current(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Many requests may report one generation; it is replaced once.
-    fn retire(&self, generation: u64) {
+    pub(super) fn retire(&self, generation: u64) {
         self.0.fetch_max(generation + 1, Ordering::Relaxed);
     }
 }
@@ -52,7 +56,7 @@ impl Pool {
 
     fn client(&self) -> (u64, HttpClient) {
         let mut current = self.current.lock();
-        let wanted = self.wanted.0.load(Ordering::Relaxed);
+        let wanted = self.wanted.current();
         // If the system's certificates cannot be read just now, the old client stays.
         if current.0 < wanted
             && let Ok(client) = ReqwestConnector::default().connect(&self.options)

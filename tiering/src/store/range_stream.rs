@@ -8,8 +8,8 @@ use futures::stream::BoxStream;
 use object_store::GetOptions;
 use strandline_types::ObjectName;
 
-use super::RemoteStore;
 use super::timeouts::limit_of;
+use super::{Caller, RemoteStore};
 use crate::store::ObjectError;
 
 pub struct RangeStream {
@@ -37,11 +37,16 @@ impl RangeStream {
     pub async fn read(&mut self, limit: usize) -> Result<Option<Bytes>, ObjectError> {
         let mut may_resume = self.body.is_some();
         while self.received.is_empty() && !self.range.is_empty() {
-            let received = tokio::time::timeout(limit_of(0), self.receive()).await;
+            // A body that stalls is requested again; a new request has its retries.
+            let limit = match self.body {
+                Some(_) => limit_of(0),
+                None => Caller::in_effect().limit_of(0),
+            };
+            let received = tokio::time::timeout(limit, self.receive()).await;
             match received.unwrap_or_else(|_| {
                 Err(ObjectError::Unreadable(
                     self.object.clone(),
-                    format!("no response within {:?}", limit_of(0)),
+                    format!("no response within {limit:?}"),
                 ))
             }) {
                 Err(_) if std::mem::take(&mut may_resume) => {}

@@ -140,6 +140,7 @@ pub(super) async fn connect(
     let uploads = build(&common, Timeouts::uploads(), &connector)?;
     let single = common.clone().with_disable_bulk_delete(true);
     Ok(Clients {
+        policy: connector.policy.clone(),
         endpoint,
         reads: build(&common, Timeouts::reads(), &connector)?,
         ways,

@@ -16,7 +16,8 @@ use reqwest::StatusCode;
 use tokio::time::timeout;
 
 use super::error_text::error_of_s3;
-use super::timeouts::{COMPLETION, MANY_KEYS};
+use super::pool::PoolGeneration;
+use super::timeouts::{COMPLETION, MANY_KEYS, limit_of};
 
 /// The longest result or error, with each run of white space counted as one byte.
 const MAX_RESULT_BYTES: usize = 1 << 20;
@@ -26,12 +27,14 @@ const MAX_PAGE_BYTES: usize = 32 << 20;
 /// A shorter request deletes a few objects.
 const BULK_DELETE_BYTES: usize = 4 << 10;
 
-/// Sends slow requests with a client that has no timeout, and all other requests as usual.
+/// Sends slow requests with a client that has no timeout, and gives each other request a limit in
+/// proportion to its bytes.
 #[derive(Debug)]
 pub(super) struct SlowRequests {
     pub ordinary: HttpClient,
     pub patient: HttpClient,
     pub silence: Duration,
+    pub pools: PoolGeneration,
 }
 
 /// Whether a request is CompleteMultipartUpload, or Azure's Put Block List.
@@ -44,7 +47,7 @@ pub(super) fn is_completion(request: &HttpRequest) -> bool {
     }
 }
 
-fn has_many_keys(request: &HttpRequest) -> bool {
+pub(super) fn has_many_keys(request: &HttpRequest) -> bool {
     let mut parameters = request.uri().query().unwrap_or_default().split('&');
     match request.method().as_str() {
         "GET" => parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list")),
@@ -80,7 +83,17 @@ impl HttpService for SlowRequests {
             return page.map_err(|_| silent(MANY_KEYS))?;
         }
         if !is_completion(&request) {
-            return self.ordinary.execute(request).await;
+            let limit = limit_of(request.body().content_length() as u64);
+            let generation = self.pools.current();
+            let response = timeout(limit, self.ordinary.execute(request)).await;
+            return response.map_err(|_| {
+                self.pools.retire(generation);
+                let reason = format!(
+                    "error sending request: timed out after {} s",
+                    limit.as_secs()
+                );
+                HttpError::new_boxed(HttpErrorKind::Timeout, reason.into())
+            })?;
         }
         let response = timeout(self.silence, self.patient.execute(request)).await;
         let (mut head, body) = response.map_err(|_| silent(self.silence))??.into_parts();

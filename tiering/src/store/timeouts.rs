@@ -1,4 +1,4 @@
-//! How long calls to the store may take.
+//! How long one attempt of a request may take. Read next: `policy`, which repeats attempts.
 
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ const CALL: Duration = Duration::from_secs(6);
 /// An upload below this rate counts as stuck: at 512 KiB/s a part of 24 MiB takes 48 s.
 const SLOWEST_BYTES_PER_SECOND: u64 = 512 << 10;
 
+/// A request without a response for this long, beside its [`transfer_time`], counts as hung.
+pub(super) const SILENCE: Duration = Duration::from_secs(3);
+
 /// The deadline for completing a multipart upload. S3 and Cloud Storage document "several minutes".
 pub(crate) const COMPLETION: Duration = Duration::from_secs(15 * 60);
 /// A completion is sent again after this long without a byte from the store.
@@ -20,26 +23,34 @@ pub(super) const COMPLETION_SILENCE: Duration = Duration::from_secs(30);
 
 /// The deadline for one page of a listing, or for the deletion of many objects. Azure allows itself
 /// 30 s for a request; S3 and Cloud Storage document no limit.
-pub(super) const MANY_KEYS: Duration = Duration::from_secs(35);
+pub(crate) const MANY_KEYS: Duration = Duration::from_secs(35);
 
-/// Within what a call that carries `bytes` must be over.
-pub(crate) fn limit_of(bytes: u64) -> Duration {
-    CALL + Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST_BYTES_PER_SECOND)
+/// `object_store` continues a response body that breaks off, this many times. Other failures reach
+/// it only from a token service, or as an error in a response with status 200 or 501.
+const RESUMPTIONS: usize = 3;
+
+pub(super) fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST_BYTES_PER_SECOND)
 }
 
+/// The limit of one attempt that carries `bytes`.
+pub(super) fn limit_of(bytes: u64) -> Duration {
+    CALL + transfer_time(bytes)
+}
+
+/// The limits of one HTTP client.
 pub(super) struct Timeouts {
+    /// Includes the body of the response.
     request: Duration,
-    retries: usize,
-    retry_for: Duration,
+    resume_for: Duration,
 }
 
 impl Timeouts {
-    /// Of uploads. An attempt has the time of the largest part; what fails for long is the caller's to try again.
+    /// Of uploads. An attempt has the time of the largest part.
     pub(super) fn uploads() -> Self {
         Self {
             request: limit_of(BUNDLE_BYTES),
-            retries: 6,
-            retry_for: Duration::from_secs(60),
+            resume_for: Duration::from_secs(60),
         }
     }
 
@@ -48,17 +59,15 @@ impl Timeouts {
     pub(super) fn reads() -> Self {
         Self {
             request: CALL,
-            retries: 3,
-            retry_for: Duration::from_secs(10),
+            resume_for: Duration::from_secs(10),
         }
     }
 
-    /// Of the requests that Strandline sends itself; the caller retries.
+    /// Of the requests that Strandline sends itself.
     pub(super) fn direct() -> Self {
         Self {
             request: Duration::from_secs(10),
-            retries: 0,
-            retry_for: Duration::ZERO,
+            resume_for: Duration::ZERO,
         }
     }
 
@@ -69,8 +78,8 @@ impl Timeouts {
                 max_backoff: Duration::from_secs(5),
                 base: 2.0,
             },
-            max_retries: self.retries,
-            retry_timeout: self.retry_for,
+            max_retries: RESUMPTIONS,
+            retry_timeout: self.resume_for,
         }
     }
 

@@ -10,6 +10,7 @@ use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpResponseB
 use object_store::signer::Method;
 use object_store::{Certificate, ClientOptions, HeaderValue};
 
+use super::policy::{Retries, StorePolicy};
 use super::pool::{Pool, PoolGeneration};
 use super::responses::CheckedResponses;
 use super::slow_requests::SlowRequests;
@@ -27,6 +28,7 @@ pub(super) struct Connector {
     /// Trusted beside the system's certificates.
     roots: Vec<Certificate>,
     pools: PoolGeneration,
+    pub policy: Arc<StorePolicy>,
     /// The layer nearest to the network comes first.
     layers: Vec<Layer>,
 }
@@ -45,17 +47,23 @@ impl Connector {
         let plain = Self {
             roots,
             pools: PoolGeneration::default(),
+            policy: Arc::new(StorePolicy::of_http()),
             allow_http: is_plain_http(endpoint),
             layers: Vec::new(),
         };
         let unlimited = plain.options(&Timeouts::reads()).with_timeout_disabled();
         let patient = plain.connect(&unlimited)?;
+        let pools = plain.pools.clone();
+        let policy = plain.policy.clone();
         Ok(plain.with_layer(move |ordinary| {
-            HttpClient::new(SlowRequests {
+            let inner = HttpClient::new(SlowRequests {
                 ordinary,
                 patient: patient.clone(),
                 silence,
-            })
+                pools: pools.clone(),
+            });
+            let policy = policy.clone();
+            HttpClient::new(Retries { inner, policy })
         }))
     }
 
@@ -140,7 +148,7 @@ pub(super) fn request(
     Ok(request)
 }
 
-/// Sends a request once.
+/// Sends a request, and reads its whole response.
 pub(super) async fn send(
     client: &HttpClient,
     request: HttpRequest,

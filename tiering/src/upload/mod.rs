@@ -32,7 +32,7 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::side::{SectionKind, SideBuilder};
-use crate::store::{COMPLETION, Proof, RemoteStore, describe, is_unknown_upload, limit_of};
+use crate::store::{COMPLETION, Caller, Proof, RemoteStore, describe, is_unknown_upload};
 use crate::throttle::Throttle;
 pub use memory::{CopyMemory, MemoryReservation};
 pub(crate) use options::LogOptions;
@@ -301,7 +301,8 @@ impl Uploader {
         if result.is_err() {
             // If the abort fails, the deletion of the attempt or a scan for orphans finds the
             // multipart upload.
-            let _ = moving("abort multipart upload", key, 0, upload.abort()).await;
+            let abort = moving("abort multipart upload", key, 0, upload.abort());
+            let _ = Caller::Background.scope(abort).await;
         }
         result
     }
@@ -391,7 +392,12 @@ async fn moving<T>(
     bytes: u64,
     done: impl Future<Output = object_store::Result<T>>,
 ) -> Result<T, UploadError> {
-    within(limit_of(bytes), call, key, bytes, done).await
+    within(caller().limit_of(bytes), call, key, bytes, done).await
+}
+
+/// A repair that an operator waits for keeps the operator's patience.
+fn caller() -> Caller {
+    Caller::current().unwrap_or(Caller::Upload)
 }
 
 async fn within<T>(
@@ -402,7 +408,7 @@ async fn within<T>(
     done: impl Future<Output = object_store::Result<T>>,
 ) -> Result<T, UploadError> {
     let key = || key.to_string();
-    match tokio::time::timeout(limit, done).await {
+    match tokio::time::timeout(limit, caller().scope(done)).await {
         Ok(result) => result.map_err(|source| UploadError::Store {
             call,
             key: key(),

@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -19,12 +18,9 @@ use object_store::{
 };
 
 use super::Container;
-use crate::store::error_text::is_transient;
 use crate::store::transport::{failure, send};
 
 const DELETES_IN_FLIGHT: usize = 32;
-/// The pause before each retry.
-const BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 
 /// A client whose other requests are those of `object_store`.
 #[derive(Clone, Debug)]
@@ -35,22 +31,10 @@ pub(super) struct SingleDeletes {
 }
 
 impl SingleDeletes {
-    async fn delete_with_retries(self, blob: Path) -> Result<Path> {
-        let mut backoff = BACKOFF.into_iter();
-        loop {
-            match (self.delete_once(&blob).await, backoff.next()) {
-                (Err(error), Some(pause)) if is_transient(&error) => {
-                    tokio::time::sleep(pause).await;
-                }
-                (deleted, _) => return deleted.map(|()| blob),
-            }
-        }
-    }
-
-    async fn delete_once(&self, blob: &Path) -> Result<()> {
-        let response = send(&self.direct, self.container.deletion(blob).await?).await?;
+    async fn delete_blob(&self, blob: Path) -> Result<Path> {
+        let response = send(&self.direct, self.container.deletion(&blob).await?).await?;
         match response.status {
-            202 => Ok(()),
+            202 => Ok(blob),
             404 => Err(Error::NotFound {
                 path: blob.to_string(),
                 source: response.to_string().into(),
@@ -75,7 +59,7 @@ impl ObjectStore for SingleDeletes {
         let store = self.clone();
         let deletes = blobs.map(move |blob| {
             let store = store.clone();
-            async move { store.delete_with_retries(blob?).await }
+            async move { store.delete_blob(blob?).await }
         });
         deletes.buffered(DELETES_IN_FLIGHT).boxed()
     }

@@ -97,6 +97,7 @@ pub(super) fn connect(
     };
     let direct = connector.direct().map_err(failed)?;
     Ok(Clients {
+        policy: connector.policy.clone(),
         uploads: build(Timeouts::uploads(), &connector)?,
         reads: Arc::new(SingleDeletes {
             inner: build(Timeouts::reads(), &connector)?,

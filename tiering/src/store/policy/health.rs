@@ -1,0 +1,177 @@
+//! Whether a store works, according to the responses to its requests. Pure.
+//!
+//! Reads and writes are tracked apart, so that a working PUT does not hide failing GETs.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+/// Without further requests of its kind, a failure ends with another kind's success after this time.
+const STALE: Duration = Duration::from_secs(15);
+const MAX_MISSING_KEYS: usize = 64;
+/// Retention may have deleted a missing object, so that no request for it ever succeeds.
+const MISSING_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+
+/// The state of one store, as this process has seen it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct StoreHealth {
+    /// Of reads or writes, whichever have failed for longer. `None` while both work.
+    pub failing: Option<Failing>,
+    pub failing_reads: Option<Failing>,
+    /// The store has denied a read and served none since, or the same with a write.
+    pub has_denied: bool,
+    /// The store has reported that the bucket, or one of `missing_keys`, does not exist.
+    pub has_missed_object: bool,
+    /// The last segment objects that a read has not found, and no request has found or written
+    /// since. Each key is relative to the prefix.
+    pub missing_keys: Vec<String>,
+}
+
+/// Failures without a success between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Failing {
+    pub since: Instant,
+    /// Each retry counts.
+    pub failures: u32,
+    pub last: Failure,
+}
+
+/// The way in which a request has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Failure {
+    /// Status 503 or 429.
+    Throttled,
+    ServerError,
+    Unreachable,
+    Hung,
+    /// Status 401 or 403, or no credentials.
+    Denied,
+}
+
+impl Failure {
+    /// For labels and JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Throttled => "throttled",
+            Self::ServerError => "server_error",
+            Self::Unreachable => "unreachable",
+            Self::Hung => "hung",
+            Self::Denied => "denied",
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    /// Completes "the store".
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Throttled => "throttles requests",
+            Self::ServerError => "responds with errors",
+            Self::Unreachable => "cannot be reached",
+            Self::Hung => "does not respond",
+            Self::Denied => "denies access",
+        })
+    }
+}
+
+/// Deletes are neither: credentials that cannot delete are a supported setup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
+
+#[derive(Debug, Default)]
+struct AccessHealth {
+    /// With the time of the last failure.
+    failing: Option<(Failing, Instant)>,
+    worked_at: Option<Instant>,
+    has_denied: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HealthTracker {
+    reads: AccessHealth,
+    writes: AccessHealth,
+    missing_keys: VecDeque<(String, Instant)>,
+    lacks_bucket: bool,
+}
+
+impl HealthTracker {
+    fn of(&mut self, access: Access) -> &mut AccessHealth {
+        match access {
+            Access::Read => &mut self.reads,
+            Access::Write => &mut self.writes,
+        }
+    }
+
+    /// `key` is that of a segment object which exists.
+    pub fn note_success(&mut self, access: Access, key: Option<&str>, now: Instant) {
+        *self.of(access) = AccessHealth {
+            worked_at: Some(now),
+            ..AccessHealth::default()
+        };
+        for other in [&mut self.reads, &mut self.writes] {
+            other
+                .failing
+                .take_if(|(_, at)| now.duration_since(*at) >= STALE);
+        }
+        self.missing_keys
+            .retain(|(missing, _)| Some(missing.as_str()) != key);
+        self.lacks_bucket = false;
+    }
+
+    pub fn note_failure(&mut self, access: Access, failure: Failure, now: Instant) {
+        let health = self.of(access);
+        let before = health.failing.map(|(failing, _)| failing);
+        let failing = Failing {
+            since: before.map_or(now, |before| before.since),
+            failures: before.map_or(1, |before| before.failures.saturating_add(1)),
+            last: failure,
+        };
+        health.failing = Some((failing, now));
+        health.has_denied |= failure == Failure::Denied;
+    }
+
+    /// A request that `began` has no response yet. The store hangs only if it has served no other
+    /// request meanwhile.
+    pub fn note_silence(&mut self, access: Access, began: Instant, now: Instant) {
+        if self.of(access).worked_at.is_none_or(|at| at <= began) {
+            self.note_failure(access, Failure::Hung, now);
+        }
+    }
+
+    /// The store has responded, so reads no longer fail.
+    pub fn note_missing_key(&mut self, key: &str, now: Instant) {
+        self.reads.failing = None;
+        self.missing_keys.retain(|(missing, _)| missing != key);
+        self.missing_keys.push_front((key.to_owned(), now));
+        self.missing_keys.truncate(MAX_MISSING_KEYS);
+    }
+
+    pub fn note_missing_bucket(&mut self) {
+        self.lacks_bucket = true;
+    }
+
+    pub fn last_failure(&mut self, access: Access) -> Option<Failure> {
+        self.of(access).failing.map(|(failing, _)| failing.last)
+    }
+
+    pub fn health(&self, now: Instant) -> StoreHealth {
+        let failing = |health: &AccessHealth| health.failing.map(|(failing, _)| failing);
+        let both = [failing(&self.reads), failing(&self.writes)];
+        let missing = self.missing_keys.iter();
+        let missing = missing.filter(|(_, at)| now.duration_since(*at) < MISSING_LIFETIME);
+        let missing_keys: Vec<_> = missing.map(|(key, _)| key.clone()).collect();
+        StoreHealth {
+            failing: both.into_iter().flatten().min_by_key(|one| one.since),
+            failing_reads: failing(&self.reads),
+            has_denied: self.reads.has_denied || self.writes.has_denied,
+            has_missed_object: self.lacks_bucket || !missing_keys.is_empty(),
+            missing_keys,
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! The behaviour of all callers towards a store that is slow or fails (ADR 88). Each store has one
+//! [`StorePolicy`], which all its clients share.
+//!
+//! | module | job |
+//! |---|---|
+//! | `caller` | the table: a deadline, a back-off and a rule for hedging for each kind of caller |
+//! | `retries` | applies the deadline and the back-offs to each HTTP request |
+//! | `back_off` | limits the requests for the objects on which the store fails |
+//! | `hedging` | decides when a slow request is sent a second time |
+//! | `health` | whether the store works |
+//! | `target` | describes a request |
+//!
+//! A directory has health and hedges, but no retries and no back-off.
+
+mod back_off;
+mod caller;
+mod health;
+mod hedging;
+mod retries;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::error::Error;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use object_store::path::Path;
+use strandline_types::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use self::back_off::{FailedAttempt, Held, StoreBackOff, TURN};
+use self::caller::Patience;
+use self::health::HealthTracker;
+use self::hedging::HedgeBudget;
+use self::target::{Target, segment_key};
+use super::RemoteStore;
+use super::error_text::lacks_credentials;
+use super::timeouts::{SILENCE, transfer_time};
+use crate::meter::Operation;
+
+pub use caller::Caller;
+pub(crate) use health::Access;
+pub use health::{Failing, Failure, StoreHealth};
+pub(super) use retries::Retries;
+
+/// A store that hangs keeps at most so many reads waiting: half of the GETs that all stores share.
+const MAX_HUNG_READS: usize = 64;
+
+/// The meaning of a response that is no failure of the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Served,
+    NoObject,
+    NoBucket,
+    Rejected,
+}
+
+/// The back-off, the health and the hedges of one store.
+#[derive(Debug, Default)]
+pub(crate) struct StorePolicy {
+    /// The HTTP layer sees each attempt. Otherwise only whole calls are seen.
+    sees_attempts: bool,
+    back_off: Mutex<StoreBackOff>,
+    health: Mutex<HealthTracker>,
+    /// By the caller, and by whether the requests read or write.
+    hedges: Mutex<HashMap<(Caller, Access), HedgeBudget>>,
+    reads_in_flight: AtomicUsize,
+}
+
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+fn access_of(operation: Operation) -> Access {
+    match operation {
+        Operation::Get | Operation::List => Access::Read,
+        _ => Access::Write,
+    }
+}
+
+struct InFlight<'a>(&'a AtomicUsize);
+
+impl<'a> InFlight<'a> {
+    fn begin(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl StorePolicy {
+    /// The policy of a store whose requests pass through [`Retries`].
+    pub(super) fn of_http() -> Self {
+        Self {
+            sees_attempts: true,
+            ..Self::default()
+        }
+    }
+
+    fn admit(&self, target: &Target, patience: Patience) -> Result<(), Held> {
+        if patience != Patience::FailsFast {
+            return self.back_off.lock().admit_waiting(target.key, now());
+        }
+        if target.access == Access::Read
+            && self.reads_in_flight.load(Ordering::Relaxed) >= MAX_HUNG_READS
+            && self.health.lock().last_failure(Access::Read) == Some(Failure::Hung)
+        {
+            let last = Arc::new(FailedAttempt {
+                failure: Failure::Hung,
+                status: None,
+                text: format!("{MAX_HUNG_READS} earlier reads have no response"),
+            });
+            return Err(Held {
+                next_turn: TURN,
+                last,
+            });
+        }
+        self.back_off.lock().admit(target.key, now())
+    }
+
+    /// Awaits a response, and reports a hang after `silence` without waiting for the timeout.
+    async fn watch<T>(
+        &self,
+        access: Access,
+        silence: Option<Duration>,
+        response: impl Future<Output = T>,
+    ) -> T {
+        let _read = (access == Access::Read).then(|| InFlight::begin(&self.reads_in_flight));
+        let began = now();
+        let mut response = pin!(response);
+        if let Some(silence) = silence {
+            if let Ok(response) = timeout(silence, &mut response).await {
+                return response;
+            }
+            self.health.lock().note_silence(access, began, now());
+        }
+        response.await
+    }
+
+    fn note_response(&self, target: &Target, outcome: Outcome) {
+        self.back_off.lock().note_response(target.key);
+        self.note_outcome(target.access, target.segment_key.as_deref(), outcome);
+    }
+
+    fn note_outcome(&self, access: Access, segment_key: Option<&str>, outcome: Outcome) {
+        let mut health = self.health.lock();
+        match (outcome, access, segment_key) {
+            (Outcome::Served, ..) | (Outcome::NoObject, Access::Read, None) => {
+                health.note_success(access, segment_key, now());
+            }
+            (Outcome::NoObject, Access::Read, Some(key)) => health.note_missing_key(key, now()),
+            (Outcome::NoBucket, ..) => health.note_missing_bucket(),
+            (Outcome::NoObject | Outcome::Rejected, ..) => {}
+        }
+    }
+
+    fn note_failure(&self, target: &Target, failed: &FailedAttempt) {
+        let Target { access, key, .. } = *target;
+        self.back_off
+            .lock()
+            .note_failure(key, access, failed, now());
+        self.health
+            .lock()
+            .note_failure(access, failed.failure, now());
+    }
+
+    /// Awaits a call that sends `bytes`, and notes the failures that no HTTP layer sees: those of a
+    /// directory, and missing credentials.
+    pub(crate) async fn watch_call<T>(
+        &self,
+        access: Access,
+        path: &Path,
+        bytes: u64,
+        call: impl Future<Output = object_store::Result<T>>,
+    ) -> object_store::Result<T> {
+        if self.sees_attempts {
+            let result = call.await;
+            if result.as_ref().is_err_and(lacks_credentials) {
+                self.health
+                    .lock()
+                    .note_failure(access, Failure::Denied, now());
+            }
+            return result;
+        }
+        let silence = SILENCE + transfer_time(bytes);
+        let result = self.watch(access, Some(silence), call).await;
+        let key = segment_key(path.as_ref());
+        match &result {
+            Ok(_) => self.note_outcome(access, key, Outcome::Served),
+            Err(object_store::Error::NotFound { .. }) => {
+                self.note_outcome(access, key, Outcome::NoObject);
+            }
+            Err(error) => {
+                if let Some(failure) = failure_of_directory(error) {
+                    self.health.lock().note_failure(access, failure, now());
+                }
+            }
+        }
+        result
+    }
+
+    /// `None` if the caller never hedges.
+    fn with_budget<T>(
+        &self,
+        caller: Caller,
+        access: Access,
+        change: impl FnOnce(&mut HedgeBudget) -> T,
+    ) -> Option<T> {
+        let rule = caller.rules().hedging?;
+        let mut hedges = self.hedges.lock();
+        let budget = hedges.entry((caller, access));
+        Some(change(budget.or_insert_with(|| HedgeBudget::new(rule))))
+    }
+
+    /// Returns when a request that has just begun may be sent again. A store that fails gets no
+    /// hedges.
+    async fn hedge_is_due(&self, caller: Caller, access: Access) {
+        let Some(rule) = caller.rules().hedging else {
+            return std::future::pending().await;
+        };
+        loop {
+            // Most requests end within this time, and need no median.
+            sleep(rule.min_delay).await;
+            let delay = self.with_budget(caller, access, |budget| budget.delay());
+            sleep(delay.unwrap_or_default().saturating_sub(rule.min_delay)).await;
+            let is_failing = self.health.lock().last_failure(access).is_some();
+            if !is_failing && self.with_budget(caller, access, HedgeBudget::try_hedge) == Some(true)
+            {
+                return;
+            }
+        }
+    }
+}
+
+/// `None` for an error of the request, such as a range beyond the end of the file.
+fn failure_of_directory(error: &object_store::Error) -> Option<Failure> {
+    let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+    let cause = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>())?;
+    Some(match cause.kind() {
+        std::io::ErrorKind::PermissionDenied => Failure::Denied,
+        _ => Failure::ServerError,
+    })
+}
+
+impl RemoteStore {
+    /// The health of this store alone. Only requests change it: the client sends no probe.
+    #[doc(hidden)]
+    pub fn health(&self) -> StoreHealth {
+        self.policy.health.lock().health(now())
+    }
+
+    /// Runs `attempt` as `caller`, and once more if it is slow and the caller's rule allows that.
+    /// Returns the result of the first attempt, or the earlier success of the second. Cancel safe
+    /// if `attempt` is.
+    #[doc(hidden)]
+    pub async fn hedged<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        caller: Caller,
+        operation: Operation,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, E> {
+        let first = self.timed(caller, operation, attempt());
+        self.race(caller, operation, first, &attempt).await
+    }
+
+    /// Awaits a new request. Its latency tells which requests are slow, and its success earns hedges.
+    pub(crate) async fn timed<T, E>(
+        &self,
+        caller: Caller,
+        operation: Operation,
+        request: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let began = now();
+        let response = request.await?;
+        let note = |budget: &mut HedgeBudget| budget.note_response(now().duration_since(began));
+        self.policy.with_budget(caller, access_of(operation), note);
+        Ok(response)
+    }
+
+    /// As [`Self::hedged`], for a `first` that may continue an earlier response.
+    pub(crate) async fn race<T, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        caller: Caller,
+        operation: Operation,
+        first: impl Future<Output = Result<T, E>>,
+        second: impl FnOnce() -> F,
+    ) -> Result<T, E> {
+        let is_in_flight = AtomicBool::new(false);
+        let hedge = async {
+            self.policy.hedge_is_due(caller, access_of(operation)).await;
+            is_in_flight.store(true, Ordering::Relaxed);
+            let Ok(response) = second().await else {
+                is_in_flight.store(false, Ordering::Relaxed);
+                return None;
+            };
+            Some(response)
+        };
+        let racing = async {
+            tokio::select! {
+                biased;
+                response = first => response,
+                Some(response) = hedge => Ok(response),
+            }
+        };
+        let response = caller.scope(racing).await;
+        if is_in_flight.load(Ordering::Relaxed) {
+            // The meter counts a request at its end, but the store bills the dropped one too.
+            self.meter.count(operation, 0, &Ok(()));
+        }
+        response
+    }
+
+    /// The second requests that this store has got from `caller`.
+    #[doc(hidden)]
+    pub fn hedged_requests(&self, caller: Caller, operation: Operation) -> u64 {
+        let hedges = self.policy.hedges.lock();
+        let budget = hedges.get(&(caller, access_of(operation)));
+        budget.map_or(0, |budget| budget.sent)
+    }
+}

@@ -1,0 +1,48 @@
+//! Describes an HTTP request to the back-off and to the store's health. Pure.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use object_store::client::HttpRequest;
+use strandline_types::{ObjectKey, SEGMENTS, parse_bundle_key};
+
+use super::back_off::RequestKey;
+use super::health::Access;
+
+/// A read or a write.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub access: Access,
+    pub key: RequestKey,
+    /// The key below the prefix, if the request is for an object of segments.
+    pub segment_key: Option<String>,
+}
+
+impl Target {
+    /// `None` for a delete and for a listing of multipart uploads: a working store may deny both.
+    pub fn of(request: &HttpRequest) -> Option<Self> {
+        let path = request.uri().path();
+        let query = request.uri().query().unwrap_or_default();
+        let has = |name| {
+            query
+                .split('&')
+                .any(|one| one.trim_end_matches('=') == name)
+        };
+        let method = request.method().as_str();
+        let access = match method {
+            "GET" | "HEAD" if !has("uploads") => Access::Read,
+            "PUT" | "POST" if !has("delete") => Access::Write,
+            _ => return None,
+        };
+        Some(Self {
+            access,
+            key: BuildHasherDefault::<DefaultHasher>::new().hash_one((method, path, query)),
+            segment_key: segment_key(path).map(str::to_owned),
+        })
+    }
+}
+
+/// `path` begins with a prefix of any depth.
+pub(super) fn segment_key(path: &str) -> Option<&str> {
+    let key = path.get(path.rfind(SEGMENTS)?..)?;
+    (ObjectKey::parse(key).is_some() || parse_bundle_key(key).is_some()).then_some(key)
+}
