@@ -24,6 +24,7 @@ use crate::admin::http::Pages;
 use crate::network::endpoints::{Bound, advertised, secure_bound};
 use strandline_cluster::membership::Lifecycle;
 use strandline_remote::open_tier;
+use strandline_tiering::store::RemoteStore;
 
 /// A running broker.
 pub(crate) struct Broker {
@@ -131,6 +132,11 @@ impl Broker {
     /// Returns when another process has this broker's id, with the reason.
     pub async fn registration_lost(&self) -> String {
         self.lifecycle.lost().await
+    }
+
+    pub fn stores(&self) -> Option<&RemoteStore> {
+        let tier = self.components.handler.services().tier.as_ref()?;
+        Some(&tier.store)
     }
 
     /// Returns whether the logs were closed in time.

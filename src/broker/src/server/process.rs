@@ -135,6 +135,12 @@ impl Server {
         &self.quorum
     }
 
+    /// The object stores of a broker with tiered storage.
+    #[doc(hidden)]
+    pub fn stores(&self) -> Option<&strandline_tiering::store::RemoteStore> {
+        self.broker.as_ref()?.stores()
+    }
+
     /// Returns the reason when the process cannot continue as a member of its cluster.
     pub async fn failed(&self) -> String {
         let registration = async {

@@ -23,6 +23,7 @@ mod storage;
 mod store_environment;
 mod store_responses;
 mod surface;
+mod throttled;
 mod throw_away;
 mod tool_options;
 mod whole_cluster;

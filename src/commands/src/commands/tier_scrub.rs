@@ -2,6 +2,7 @@
 
 use indicatif::ProgressBar;
 use strandline_broker::restore::{FaultKind, ScrubReport};
+use strandline_tiering::store::is_throttling;
 
 use crate::http_get::Pages;
 
@@ -83,7 +84,7 @@ fn print_report(report: &ScrubReport, label: &str) {
         let label = if fault
             .detail
             .iter()
-            .any(|detail| detail.contains("no space for"))
+            .any(|detail| detail.contains("no space for") || is_throttling(detail))
         {
             "affects"
         } else {

@@ -34,6 +34,7 @@ use strandline_node::telemetry::disconnects::Disconnects;
 use strandline_quorum::Quorum;
 use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::OrphanScanError;
+use strandline_tiering::store;
 use strandline_types::BrokerId;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -317,7 +318,8 @@ async fn orphans(pages: &Pages, request: OrphanRequest) -> Response {
         let reason = "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
         return refused(StatusCode::NOT_FOUND, reason);
     };
-    let (status, reason) = match look_for_orphans(recovery, request).await {
+    let looking = store::Caller::Operator.scope(look_for_orphans(recovery, request));
+    let (status, reason) = match looking.await {
         Ok(report) => return Json(report).into_response(),
         Err(error @ OrphanError::Sweep(OrphanScanError::TooMany { .. })) => {
             let reason = format!("{error} (--force deletes them)");

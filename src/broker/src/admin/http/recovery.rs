@@ -14,6 +14,7 @@ use strandline_metadata::recovery::{POINT_INTERVAL, PointRequest};
 use strandline_node::security::peer::Peer;
 use strandline_quorum::SubmitError;
 use strandline_tiering::cost::PriceSheet;
+use strandline_tiering::store::Caller;
 
 use super::access::refused;
 use super::{Pages, broker_only, not_yet};
@@ -63,7 +64,10 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move {
         let prices = PriceSheet::load(&recovery.node.config())
             .map_err(|error| RecoveryError::Unavailable(error.to_string()))?;
-        Ok(strandline_remote::usage::measure(&recovery, prices, address.unwrap_or_default()).await)
+        let usage =
+            strandline_remote::usage::measure(&recovery, prices, address.unwrap_or_default());
+        // The report does without the figures of a store that is busy.
+        Ok(Caller::Background.scope(usage).await)
     })
     .await
 }
@@ -164,7 +168,9 @@ where
         );
         return refused(StatusCode::NOT_FOUND, reason);
     };
-    let working = recovery.tier.spawn(work(recovery.clone()));
+    let working = recovery
+        .tier
+        .spawn(Caller::Operator.scope(work(recovery.clone())));
     match broker.node.stopping.run_until_cancelled(working).await {
         Some(Ok(Ok(body))) => Json(body).into_response(),
         Some(Ok(Err(error))) => refused(status_of(&error), error.to_string()),

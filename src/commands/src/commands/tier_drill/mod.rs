@@ -1,7 +1,8 @@
 //! `strandline tier drill CONFIG`: a read-only restore into a temporary directory, a broker on
-//! loopback, and a consumer. The drill exits with 1 if anything is unreadable.
+//! loopback, and a consumer. The drill exits with 1 if anything is unreadable, or was not checked.
 
 mod reading;
+mod throttling;
 
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
@@ -11,9 +12,11 @@ use strandline_broker::Server;
 use strandline_broker::restore::{ListedPoint, RestoreOptions, restore};
 use strandline_broker::settings::{PropertySource, Settings};
 use strandline_metadata::recovery::{POINT_INTERVAL, POINT_KEY};
+use strandline_tiering::store::is_throttling;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::reading::Findings;
+use self::throttling::Throttling;
 
 const STORE_PREFIX: &str = "strandline.remote.store.";
 
@@ -67,14 +70,20 @@ pub async fn run(arguments: TierDrill) -> Result<(), String> {
     if let Some(server) = server {
         server.shutdown().await;
     }
-    report.findings.faults.extend(result.err());
-    report.ok = report.findings.faults.is_empty();
+    match result {
+        Err(error) if is_throttling(&error) => report.findings.unchecked = Some(error),
+        result => report.findings.faults.extend(result.err()),
+    }
+    report.ok = report.findings.faults.is_empty() && report.findings.unchecked.is_none();
     report.duration_seconds = began.elapsed().as_secs_f64();
     super::print(&report, arguments.json, print_report)?;
-    let first = report.findings.faults.first();
-    first.map_or(Ok(()), |fault| {
-        Err(format!("the drill has failed: {fault}"))
-    })
+    match (report.findings.faults.first(), &report.findings.unchecked) {
+        (Some(fault), _) => Err(format!("the drill has failed: {fault}")),
+        (None, Some(reason)) => Err(format!(
+            "the drill is incomplete; run it again later: {reason}"
+        )),
+        (None, None) => Ok(()),
+    }
 }
 
 /// Lets the drill remove its directory.
@@ -153,7 +162,8 @@ async fn drill(
         .first()
         .ok_or("no listener for clients")?
         .to_string();
-    report.findings.read(&address, &restored).await
+    let throttling = Throttling::of(started.stores().cloned());
+    report.findings.read(&address, &restored, throttling).await
 }
 
 fn print_report(report: &DrillReport) {
@@ -179,7 +189,14 @@ fn print_report(report: &DrillReport) {
     for fault in &findings.faults {
         println!("FAULT: {fault}");
     }
-    let verdict = if report.ok { "passed" } else { "failed" };
+    if let Some(reason) = &findings.unchecked {
+        println!("not checked: {reason}");
+    }
+    let verdict = match (report.ok, findings.faults.is_empty()) {
+        (true, _) => "passed",
+        (false, true) => "stopped",
+        (false, false) => "failed",
+    };
     println!(
         "The drill has {verdict} in {:.1} s.",
         report.duration_seconds

@@ -14,6 +14,8 @@ use strandline_types::Offset;
 use strandline_wire::ApiKey;
 use strandline_wire::batch::{Records, split_batches, verify_crc};
 
+use super::throttling::Throttling;
+
 const LATEST: i64 = -1;
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -38,10 +40,18 @@ pub(super) struct Findings {
     pub committed_offsets: u64,
     pub faults: Vec<String>,
     pub warnings: Vec<String>,
+    /// The reason why the drill has ended early without a fault.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchecked: Option<String>,
 }
 
 impl Findings {
-    pub async fn read(&mut self, address: &str, restored: &RestoreReport) -> Result<(), String> {
+    pub async fn read(
+        &mut self,
+        address: &str,
+        restored: &RestoreReport,
+        mut throttling: Throttling,
+    ) -> Result<(), String> {
         let partitions = || {
             let topics = restored.topics.iter();
             topics.flat_map(|topic| {
@@ -59,7 +69,7 @@ impl Findings {
         for (topic, partition) in partitions() {
             let number = partition.partition;
             match self
-                .read_partition(&mut client, topic, partition, deadline)
+                .read_partition(&mut client, topic, partition, deadline, &mut throttling)
                 .await
             {
                 Ok(end_offset) => {
@@ -67,6 +77,12 @@ impl Findings {
                     end_offsets.insert((topic, number), end_offset);
                 }
                 Err(error) => {
+                    if let Some(place) = &throttling.outlasted_by {
+                        self.unchecked = Some(format!(
+                            "{topic}-{number} and all after it, because {place} throttles requests"
+                        ));
+                        return Ok(());
+                    }
                     self.faults.push(format!("{topic}-{number}: {error}"));
                     client = Client::connect(address).await.map_err(|e| e.to_string())?;
                 }
@@ -86,26 +102,33 @@ impl Findings {
         topic: &str,
         partition: &RestoredPartition,
         deadline: Instant,
+        throttling: &mut Throttling,
     ) -> Result<Offset, String> {
         let number = partition.partition;
+        let began = Instant::now();
         let end_offset = loop {
             match client.list_offset(topic, number, LATEST).await {
                 Ok(end_offset) if end_offset >= partition.end_offset => break end_offset,
-                Ok(end_offset) if Instant::now() > deadline => {
+                Ok(end_offset) if throttling.is_overdue(began, deadline) => {
                     return Err(format!(
                         "ends at offset {end_offset}, and not at {}",
                         partition.end_offset
                     ));
                 }
-                Err(error) if Instant::now() > deadline => {
+                Err(error) if throttling.is_overdue(began, deadline) => {
                     return Err(format!("the tail was not restored: {error}"));
                 }
                 _ => tokio::time::sleep(RETRY).await,
             }
         };
         let tail_start = partition.tail_start_offset.max(partition.start_offset);
-        self.read_range(client, (topic, number), tail_start..partition.end_offset)
-            .await?;
+        self.read_range(
+            client,
+            (topic, number),
+            tail_start..partition.end_offset,
+            throttling,
+        )
+        .await?;
         self.remote_segments += partition.segments as u64;
         // Without its tails, a topic has no records between its remote segments and its end.
         let gaps = partition.lost.iter().map(|lost| lost.first_offset);
@@ -113,7 +136,7 @@ impl Findings {
         if partition.segments > 0 && !remote.is_empty() {
             let random = rand::random_range(remote.clone());
             for offset in [remote.start, random, remote.end - 1] {
-                self.read_range(client, (topic, number), offset..offset + 1)
+                self.read_range(client, (topic, number), offset..offset + 1, throttling)
                     .await?;
                 self.remote_samples += 1;
             }
@@ -126,6 +149,7 @@ impl Findings {
         client: &mut Client,
         (topic, partition): (&str, i32),
         Range { mut start, end }: Range<Offset>,
+        throttling: &mut Throttling,
     ) -> Result<(), String> {
         let mut progressed = Instant::now();
         while start < end {
@@ -143,7 +167,7 @@ impl Findings {
                     start = next;
                     progressed = Instant::now();
                 }
-                None if progressed.elapsed() > STALL => {
+                None if throttling.is_overdue(progressed, progressed + STALL) => {
                     let reason = fetched.err().map(|error| error.to_string());
                     return Err(failed(
                         reason.unwrap_or_else(|| "no records came".to_owned()),

@@ -18,6 +18,7 @@ use strandline_tiering::restore_point::{
     PointKey, PointObject, RestorePoint, inherited_points, list_points, read_point,
     restored_records,
 };
+use strandline_tiering::store::is_throttling;
 use strandline_types::{Offset, TopicIdPartition};
 
 use super::directories::Directories;
@@ -121,7 +122,7 @@ impl Restore<'_> {
         listed: &[PointKey],
     ) -> Result<(), RestoreError> {
         let key = chosen.point.key;
-        let other = self.newest_metadata(listed, Some(key)).await;
+        let other = self.newest_metadata(listed, Some(key)).await?;
         let newest = other
             .as_ref()
             .map_or((key, &chosen.image), |(key, image)| (*key, image));
@@ -135,11 +136,26 @@ impl Restore<'_> {
         &self,
         listed: &[PointKey],
         known: Option<PointKey>,
-    ) -> Option<(PointKey, ClusterImage)> {
+    ) -> Result<Option<(PointKey, ClusterImage)>, RestoreError> {
         let newest = listed.iter().rfind(|key| !self.history.is_given_up(key.id));
-        let newest = *newest.filter(|newest| Some(**newest) != known)?;
-        let (_, point) = read_point(&self.stores, newest).await.ok()?;
-        Some((newest, decode_image(&point.image).ok()?))
+        let Some(&newest) = newest.filter(|newest| Some(**newest) != known) else {
+            return Ok(None);
+        };
+        let read = self.read_if_usable(newest).await?;
+        Ok(read.map(|(_, image)| (newest, image)))
+    }
+
+    /// A restore can do without a restore point that it has not chosen. Throttling fails the
+    /// restore, because the warnings from that restore point would be lost.
+    async fn read_if_usable(
+        &self,
+        key: PointKey,
+    ) -> Result<Option<(PointObject, ClusterImage)>, RestoreError> {
+        match read_point(&self.stores, key).await {
+            Ok((object, point)) => Ok(decode_image(&point.image).ok().map(|image| (object, image))),
+            Err(error) if is_throttling(&error) => Err(error.into()),
+            Err(_) => Ok(None),
+        }
     }
 
     /// The newest restore point that the options admit, and whose object is whole.
@@ -193,9 +209,11 @@ impl Restore<'_> {
                 let expiring = self.expiry_warnings(&chosen, listed);
                 chosen.warnings.extend(expiring);
             }
-            if let Some(newest) = listed.last().filter(|newest| *newest != key) {
-                let revived = self.revived_access(&chosen.image, *newest).await;
-                chosen.warnings.extend(revived.unwrap_or_default());
+            if let Some(newest) = listed.last().filter(|newest| *newest != key)
+                && let Some((object, newer)) = self.read_if_usable(*newest).await?
+            {
+                let revived = self.revived_access(&chosen.image, &object, newer);
+                chosen.warnings.extend(revived);
             }
             return Ok(chosen);
         }
@@ -250,10 +268,13 @@ impl Restore<'_> {
     }
 
     /// The changes of ACLs and users that an older restore point undoes.
-    async fn revived_access(&self, older: &ClusterImage, newest: PointKey) -> Option<Vec<String>> {
-        let (object, point) = read_point(&self.stores, newest).await.ok()?;
-        let mut image = decode_image(&point.image).ok()?;
-        let has_users = self.add_secrets(&object, &mut image).unwrap_or(false);
+    fn revived_access(
+        &self,
+        older: &ClusterImage,
+        object: &PointObject,
+        mut image: ClusterImage,
+    ) -> Vec<String> {
+        let has_users = self.add_secrets(object, &mut image).unwrap_or(false);
         let older = &older.security;
         let newer = &image.security;
         let acls = older.acls().symmetric_difference(newer.acls()).map(|acl| {
@@ -276,7 +297,7 @@ impl Restore<'_> {
         });
         let users = users
             .map(|(user, _)| format!("a changed or deleted password of user {user:?} comes back"));
-        Some(acls.chain(users).collect())
+        acls.chain(users).collect()
     }
 
     /// The number of brokers to wait for, and the fewest that will do. `needed` is the highest

@@ -41,7 +41,7 @@ use strandline_tiering::restore::{
     RestoreClaim, RestoreEntry, RestoreHistory, StoreHandover, branch_of,
 };
 use strandline_tiering::restore_point::{PointKey, list_points};
-use strandline_tiering::store::{RemoteStore, StoreError};
+use strandline_tiering::store::{Caller, RemoteStore, StoreError};
 use strandline_types::{TimestampMs, base64_id};
 use uuid::Uuid;
 
@@ -98,7 +98,9 @@ pub fn restore<'a>(
     options: &'a RestoreOptions,
     progress: &'a dyn Fn(usize, usize),
 ) -> LocalBoxFuture<'a, Result<RestoreReport, RestoreError>> {
-    Box::pin(async move { restore_from(open(settings).await?, settings, options, progress).await })
+    let restoring =
+        async move { restore_from(open(settings).await?, settings, options, progress).await };
+    Box::pin(Caller::Operator.scope(restoring))
 }
 
 async fn restore_from(
@@ -121,6 +123,10 @@ async fn restore_from(
 
 /// Lists the restore points from the bucket alone.
 pub async fn list_restore_points(settings: &Settings) -> Result<PointList, RestoreError> {
+    Caller::Operator.scope(list_in_bucket(settings)).await
+}
+
+async fn list_in_bucket(settings: &Settings) -> Result<PointList, RestoreError> {
     let stores = open(settings).await?;
     let keys = list_points(&stores).await?;
     let place = stores.place();

@@ -37,7 +37,7 @@ impl Restore<'_> {
             topics: Vec::new(),
         };
         let mut warnings = Vec::new();
-        let newest = self.newest_metadata(points, None).await;
+        let newest = self.newest_metadata(points, None).await?;
         let seen = newest.as_ref().map(|(key, image)| PointsSeen {
             listed: points,
             newest: (*key, image),

@@ -3,6 +3,7 @@
 use serde::Serialize;
 use strandline_node::config::Settings;
 use strandline_tiering::restore::{UndoMode, undo_restore};
+use strandline_tiering::store::Caller;
 
 use super::{RestoreError, RestoreOptions, open};
 
@@ -27,7 +28,8 @@ pub async fn undo(
         (false, true) => UndoMode::AcceptLoss,
         (false, false) => UndoMode::Safe,
     };
-    let undo = undo_restore(&open(settings).await?, mode).await?;
+    let stores = Caller::Operator.scope(open(settings)).await?;
+    let undo = Caller::Operator.scope(undo_restore(&stores, mode)).await?;
     Ok(UndoReport {
         undone: !options.is_dry_run,
         cluster_id: undo.cluster_id,

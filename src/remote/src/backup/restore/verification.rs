@@ -5,7 +5,7 @@ use futures::StreamExt;
 use strandline_metadata::controller::other_remote_stores;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{BundleCheck, PointKey, lost_runs, newest_objects, probe};
-use strandline_tiering::store::store_setting;
+use strandline_tiering::store::{is_throttling, store_setting};
 
 use super::Restore;
 use super::error::RestoreError;
@@ -75,7 +75,9 @@ impl Restore<'_> {
         while let Some(probed) = probes.next().await {
             advance();
             match probed {
-                Err(error) if error.is_loss() || self.options.is_forced => {
+                Err(error)
+                    if error.is_loss() || self.options.is_forced && !is_throttling(&error) =>
+                {
                     objections.push(format!(
                         "{error}; `strandline tier scrub --repair` may repair it after the restore"
                     ));

@@ -110,7 +110,7 @@ impl Recovery {
             None => image.topics().cloned().collect(),
             Some(found) => vec![found.map_err(RecoveryError::no_topic)?.clone()],
         };
-        let mut all = verify_tier(&self.node, &self.tier, topics).await;
+        let mut all = verify_tier(&self.node, &self.tier, topics).await?;
         if topic.is_none() {
             let mut points = PartitionVerification {
                 topic: "(restore points)".to_owned(),

@@ -59,7 +59,8 @@ impl Step<'_> {
     }
 
     async fn intact_batches(&mut self, log: &Target) -> Result<(Bytes, String), RecoveryError> {
-        if let Ok(batches) = read_range(self.store(), &log.object(), Some(log.extent.range())).await
+        let read = read_range(self.store(), &log.object(), Some(log.extent.range())).await;
+        if let Some(batches) = self.of_source(read)
             && crc32c(&batches) == log.extent.crc32c
         {
             return Ok((batches, "its batches".into()));

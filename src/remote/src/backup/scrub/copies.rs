@@ -6,6 +6,7 @@ use std::io::{Seek, Write};
 
 use bytes::Bytes;
 use strandline_tiering::restore_point::{PointKey, read_point_object, read_run};
+use strandline_tiering::store::is_throttling;
 use strandline_types::{BrokerId, Offset, TopicIdPartition};
 use strandline_wire::batch::split_batches;
 
@@ -73,7 +74,23 @@ impl Step<'_> {
             }
             sources.rotate_left(1);
         }
-        Ok(None)
+        self.check_sources_were_read().map(|()| None)
+    }
+
+    /// Fails if a source was throttled in this step, because that source may have the batches.
+    pub(super) fn check_sources_were_read(&self) -> Result<(), RecoveryError> {
+        let throttled = self.throttled_source.clone();
+        throttled.map_or(Ok(()), |error| Err(RecoveryError::Unavailable(error)))
+    }
+
+    /// `None` if the source cannot be read.
+    pub(super) fn of_source<T>(&mut self, read: Result<T, impl fmt::Display>) -> Option<T> {
+        if let Err(error) = &read
+            && is_throttling(error)
+        {
+            self.throttled_source = Some(error.to_string());
+        }
+        read.ok()
     }
 
     /// The batches from the one that holds `offset` on, and their end offset, from the first source that has any.
@@ -118,14 +135,15 @@ impl Step<'_> {
                 let tier = &self.recovery.tier;
                 let image = self.recovery.image();
                 let read = tier.read(&image, partition, &[], offset, READ_BYTES).await;
-                Some(read.ok()??.slices.concat().into())
+                Some(self.of_source(read)??.slices.concat().into())
             }
             BatchSource::Bundles => {
                 self.load_runs(partition).await;
-                for run in &self.runs.as_ref()?.1 {
-                    if (run.base_offset..run.end_offset).contains(&offset)
-                        && let Ok(batches) = read_run(self.store(), *run).await
-                    {
+                let mut runs = self.runs.as_ref()?.1.clone();
+                runs.retain(|run| (run.base_offset..run.end_offset).contains(&offset));
+                for run in runs {
+                    let read = read_run(self.store(), run).await;
+                    if let Some(batches) = self.of_source(read) {
                         return Some(batches);
                     }
                 }
@@ -140,11 +158,14 @@ impl Step<'_> {
             return;
         }
         let mut runs = BTreeMap::new();
-        for entry in self.image.recovery().points() {
-            if entry.is_finished()
-                && let Ok((_, mut point)) =
-                    read_point_object(self.store(), PointKey::of(entry)).await
-            {
+        let image = self.image.clone();
+        for entry in image
+            .recovery()
+            .points()
+            .filter(|entry| entry.is_finished())
+        {
+            let read = read_point_object(self.store(), PointKey::of(entry)).await;
+            if let Some((_, mut point)) = self.of_source(read) {
                 for run in point.tails.remove(&partition).unwrap_or_default().runs {
                     runs.insert((run.bundle, run.position), run);
                 }

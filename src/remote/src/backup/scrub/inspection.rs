@@ -8,7 +8,7 @@ use strandline_tiering::manifest::ManifestPage;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideObject, replaced_by};
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, is_throttling};
 use strandline_tiering::upload::SegmentCheck;
 use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 
@@ -68,14 +68,18 @@ pub(super) async fn stream(
     Ok(crc)
 }
 
-/// Tells an outage, which ends the step, from an error that concerns one object.
+/// Tells an outage, which ends the step, from an error that concerns one object. A store may
+/// throttle one prefix alone, so throttling is an outage even if the marker can be read.
 pub(super) async fn confirmed<T, F: Future<Output = Result<T, ObjectError>>>(
     stores: &RemoteStore,
     read: impl Fn() -> F,
 ) -> Result<Result<T, ObjectError>, RecoveryError> {
     let mut is_first = true;
     loop {
-        let result = read().await;
+        let result = match read().await {
+            Err(error) if is_throttling(&error) => return Err(error.into()),
+            result => result,
+        };
         let Err(ObjectError::Unreadable(object, _)) = &result else {
             return Ok(result);
         };

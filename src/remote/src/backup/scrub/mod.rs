@@ -3,6 +3,7 @@
 //! A pass is a sequence of short steps. The caller holds the cursor, so the broker keeps no state.
 //! A fault counts only if current metadata still name the object, so retention causes no alarm.
 //! A repair overwrites only an object that is faulty, and deletes nothing.
+//! Throttling that outlasts the caller's deadline ends the step with an error, and is never a fault.
 //!
 //! | module | job |
 //! |---|---|
@@ -81,6 +82,8 @@ pub(crate) struct Step<'a> {
     prices: PriceSheet,
     /// The runs of one partition in all restore points, once a repair has needed them.
     runs: Option<(TopicIdPartition, Vec<Run>)>,
+    /// The error of a source of batches that the store has throttled.
+    throttled_source: Option<String>,
 }
 
 impl Step<'_> {
@@ -206,6 +209,7 @@ impl Recovery {
             report: ScrubReport::default(),
             prices: self.prices().await,
             runs: None,
+            throttled_source: None,
         }
     }
 

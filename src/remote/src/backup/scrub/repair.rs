@@ -87,7 +87,7 @@ impl Step<'_> {
         let recorded = target.recorded();
         let aside = quarantined(&object, recorded);
         match self.copy_object(&aside, &object, recorded).await {
-            Err(RecoveryError::Object(_)) => {}
+            Err(RecoveryError::Object(error)) => drop(self.of_source(Err::<Bytes, _>(error))),
             copied => return copied.map(|()| "the object with which it was swapped".into()),
         }
         // A clone's replicas never had the segments that it has borrowed.

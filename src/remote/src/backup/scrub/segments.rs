@@ -6,6 +6,7 @@ use futures::{StreamExt, TryStreamExt};
 use strandline_metadata::RemoteLogImage;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::manifest::rebuild_in;
+use strandline_tiering::store::is_throttling;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicId, TopicIdPartition};
 
 use super::inspection::{Finding, Target, inspect};
@@ -146,10 +147,13 @@ impl Step<'_> {
             return Ok(vec![entry.clone()]);
         }
         match self.recovery.tier.reader.cache.page(entry).await {
-            Err(FetchError::Page { .. }) => Ok(rebuild_in(self.store(), &self.image, entry)
-                .await
-                .map(|page| page.named_by(entry))
-                .unwrap_or_default()),
+            Err(FetchError::Page { .. }) => {
+                match rebuild_in(self.store(), &self.image, entry).await {
+                    Ok(page) => Ok(page.named_by(entry)),
+                    Err(error) if is_throttling(&error) => Err(error.into()),
+                    Err(_) => Ok(Vec::new()),
+                }
+            }
             page => Ok(page?.named_by(entry)),
         }
     }

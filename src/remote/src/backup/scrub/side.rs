@@ -10,7 +10,7 @@ use strandline_tiering::lineage::lineage_of;
 use strandline_tiering::manifest::ListedObject;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideBuilder, SideObject};
-use strandline_tiering::store::RemoteStore;
+use strandline_tiering::store::{RemoteStore, is_throttling};
 use strandline_types::{
     Contents, Extent, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata,
 };
@@ -234,7 +234,12 @@ impl Step<'_> {
         });
         let files = scratch_files(scratch.path.clone(), &aborted);
         // Without the state before the segment, a new replica does not know the producers that were idle in it.
-        let before = state_at(tier, &remote, entry.base_offset).await.ok();
+        let before = match state_at(tier, &remote, entry.base_offset).await {
+            Err(error) if is_throttling(&error) => {
+                return Err(RecoveryError::Unavailable(error.to_string()));
+            }
+            state => state.ok(),
+        };
         let mut lineage = lineage_of(remote.readable());
         lineage.retain(|epoch| epoch.start_offset < entry.end_offset);
         let check = BatchCheck::new(Claimed {
@@ -264,6 +269,7 @@ impl Step<'_> {
             let offset = scan.end_offset;
             let read = self.read_any(&sources, entry.partition, offset).await;
             let Some((_, batches, _)) = read.filter(|_| !scan.is_corrupt) else {
+                self.check_sources_were_read()?;
                 return Err(RecoveryError::NotFound(format!(
                     "the result of a transaction is unknown, because offset {offset} cannot be read"
                 )));

@@ -11,9 +11,10 @@ use strandline_metadata::TopicImage;
 use strandline_node::Node;
 use strandline_tiering::manifest::{ManifestPage, rebuild_in};
 use strandline_tiering::remote_copies::{check_size, minimum_sizes};
+use strandline_tiering::store::is_throttling;
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition};
 
-use crate::Tier;
+use crate::{RecoveryError, Tier};
 
 /// Objects that are asked for at a time.
 const AT_A_TIME: usize = 32;
@@ -41,19 +42,29 @@ impl PartitionVerification {
     }
 }
 
-/// Verifies all partitions of these topics, whichever broker leads them.
+/// Verifies all partitions of these topics, whichever broker leads them. Fails if the store
+/// throttles a request beyond its deadline, because that says nothing about an object.
 pub async fn verify_tier(
     node: &Node,
     tier: &Tier,
     topics: Vec<Arc<TopicImage>>,
-) -> Vec<PartitionVerification> {
+) -> Result<Vec<PartitionVerification>, RecoveryError> {
     let mut found = Vec::new();
     for topic in topics {
         for partition in topic.partitions.keys() {
-            found.extend(verify(node, tier, &topic, *partition).await);
+            found.extend(verify(node, tier, &topic, *partition).await?);
         }
     }
-    found
+    Ok(found)
+}
+
+fn unless_throttled<T, E: std::fmt::Display>(
+    result: Result<T, E>,
+) -> Result<Result<T, E>, RecoveryError> {
+    match result {
+        Err(error) if is_throttling(&error) => Err(RecoveryError::Unavailable(error.to_string())),
+        result => Ok(result),
+    }
 }
 
 async fn verify(
@@ -61,12 +72,15 @@ async fn verify(
     tier: &Tier,
     topic: &TopicImage,
     partition: i32,
-) -> Option<PartitionVerification> {
+) -> Result<Option<PartitionVerification>, RecoveryError> {
     let image = node.quorum.image();
-    let log = image.remote_log(TopicIdPartition {
+    let id = TopicIdPartition {
         topic_id: topic.id,
         partition,
-    })?;
+    };
+    let Some(log) = image.remote_log(id) else {
+        return Ok(None);
+    };
     let mut verification = PartitionVerification {
         topic: topic.name.to_string(),
         partition,
@@ -77,8 +91,8 @@ async fn verify(
             verification.pages += 1;
             // As it is in the bucket now.
             tier.reader.cache.forget_page(entry.id).await;
-            let page = tier.page(entry).await;
-            let rebuilt = rebuild_in(&tier.store, &image, entry).await;
+            let page = unless_throttled(tier.page(entry).await)?;
+            let rebuilt = unless_throttled(rebuild_in(&tier.store, &image, entry).await)?;
             match (page, rebuilt) {
                 (Ok(page), Ok(rebuilt)) => {
                     for difference in differences(entry, &page, &rebuilt) {
@@ -108,12 +122,12 @@ async fn verify(
         let looks = sizes.map(|(object, end)| check_size(&tier.store, object, end));
         let mut looks = futures::stream::iter(looks).buffer_unordered(AT_A_TIME);
         while let Some(looked) = looks.next().await {
-            if let Err(fault) = looked {
+            if let Err(fault) = unless_throttled(looked)? {
                 verification.fault(fault.to_string());
             }
         }
     }
-    Some(verification)
+    Ok(Some(verification))
 }
 
 /// Segments that only one of them has, or that they place differently.

@@ -18,7 +18,7 @@ mod uploading;
 
 use std::path::PathBuf;
 
-use strandline_tiering::store::describe;
+use strandline_tiering::store::{describe, is_throttling};
 use strandline_tiering::upload::UploadError;
 use strandline_types::ObjectName;
 use thiserror::Error;
@@ -31,8 +31,9 @@ pub use uploading::complete;
 #[derive(Debug, Error)]
 pub enum SalvageError {
     #[error(
-        "{object}: {}. Make the object readable, and run the command again",
-        describe(source)
+        "{object}: {}. {}",
+        describe(source),
+        if is_throttling(&describe(source)) { "Run the command again later" } else { "Make the object readable, and run the command again" }
     )]
     Read {
         object: ObjectName,
