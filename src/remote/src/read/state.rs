@@ -8,6 +8,7 @@ use strandline_log::{ProducerState, decode_leader_epochs, decode_snapshot};
 use strandline_metadata::RemoteLogImage;
 use strandline_replica::{RemoteState, RemoteStateError, RemoteStates};
 use strandline_tiering::lineage::lineage_of;
+use strandline_tiering::store::Caller;
 use strandline_types::Offset;
 
 use crate::Tier;
@@ -46,7 +47,7 @@ pub async fn state_at(
     let end = segment.end_offset;
     let reading = async move { reader.reader.state_at_end(&segment).await };
     // Connections to the store belong to the threads that opened them.
-    let (lineage, snapshot) = tier.spawn(reading).await??;
+    let (lineage, snapshot) = tier.spawn(Caller::Bootstrap.scope(reading)).await??;
     // A side object without a lineage is one of a leader that had lost its own.
     let lineage = decode_leader_epochs(&lineage).filter(|lineage| !lineage.is_empty());
     let mut lineage = lineage.unwrap_or(known);

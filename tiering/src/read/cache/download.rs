@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures::stream::BoxStream;
@@ -12,12 +11,13 @@ use futures::{FutureExt, TryStreamExt};
 use object_store::{GetOptions, ObjectStore};
 use strandline_types::ObjectName;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use super::buffer::Buffer;
 use super::loading::fetch_error;
 use super::{FetchError, Inner};
+use crate::meter::Operation;
 use crate::read::governor::Way;
+use crate::store::Caller;
 
 /// The sender is dropped if the response ends before the range does.
 pub(super) type WantedRange = (Range<u64>, oneshot::Sender<Result<Bytes, FetchError>>);
@@ -31,7 +31,6 @@ struct Download<'a> {
     range: Range<u64>,
     body: Option<Body>,
     received: Bytes,
-    hedge_delay: Duration,
 }
 
 impl Inner {
@@ -54,14 +53,12 @@ impl Inner {
             () = abandoned(&mut wanted) => return,
             permit = admitted => permit,
         };
-        let hedge_delay = self.hedges.lock().delay();
         let mut download = Download {
             cache: self,
             object,
             range,
             body: None,
             received: Bytes::new(),
-            hedge_delay,
         };
         let mut failure = None;
         while let Some((range, mut sender)) = wanted.pop_front() {
@@ -123,43 +120,29 @@ impl Download<'_> {
     }
 
     async fn receive_hedged(&mut self) -> Result<Option<Bytes>, FetchError> {
-        let Self {
-            cache,
-            object,
-            hedge_delay,
-            ..
-        } = *self;
+        let Self { cache, object, .. } = *self;
         let range = &self.range;
         let body = self.body.take();
+        let store = cache.store_of(object)?;
+        let caller = Caller::in_effect();
         let original = async {
             if let Some(mut body) = body
                 && let Ok(received) = body.try_next().await
             {
                 return Ok((received, body));
             }
-            let began = Instant::now();
-            request(cache, object, range)
+            store
+                .timed(caller, Operation::Get, request(cache, object, range))
                 .await
-                .inspect(|_| cache.hedges.lock().note_response(began.elapsed()))
         };
-        let hedge = async {
-            loop {
-                tokio::time::sleep(hedge_delay).await;
-                if cache.hedges.lock().try_hedge() {
-                    break;
-                }
-            }
+        let hedge = || {
             cache
                 .read_stats
                 .hedged_requests
                 .fetch_add(1, Ordering::Relaxed);
-            request(cache, object, range).await
+            request(cache, object, range)
         };
-        let (received, body) = tokio::select! {
-            biased;
-            response = original => response?,
-            Ok(response) = hedge => response,
-        };
+        let (received, body) = store.race(caller, Operation::Get, original, hedge).await?;
         self.body = Some(body);
         Ok(received)
     }

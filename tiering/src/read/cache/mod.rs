@@ -51,9 +51,8 @@ pub(crate) use requests::{RequestGroup, Requests};
 
 use crate::manifest::ManifestPage;
 use crate::read::governor::Governor;
-use crate::read::scheduler::HedgeBudget;
 use crate::side::{ChunkRange, SegmentIndex, SideError, SideObject};
-use crate::store::RemoteStore;
+use crate::store::{Caller, RemoteStore};
 use crate::throttle::Throttle;
 
 /// One chunk of one attempt's log object. Attempts are never written twice, so a key never changes its bytes.
@@ -152,7 +151,6 @@ struct Inner {
     /// The lock of `std`, because the released [`ChunkCache::lost_pages`] returns its guard.
     lost_pages: std::sync::Mutex<HashSet<RemoteLogSegmentId>>,
     ahead_bytes: u64,
-    hedges: Mutex<HedgeBudget>,
     read_stats: ReadStats,
     /// Each download that has or awaits a permit holds one reference.
     gets: Arc<Semaphore>,
@@ -230,7 +228,6 @@ impl ChunkCache {
                 index_flights: Flights::new(),
                 lost_pages: std::sync::Mutex::default(),
                 ahead_bytes: (config.memory_bytes / AHEAD_SHARE).max(MIN_AHEAD_BYTES),
-                hedges: Mutex::default(),
                 read_stats: ReadStats::default(),
                 gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
                 lookups: Semaphore::new(CONCURRENT_LOADS),
@@ -436,16 +433,17 @@ impl ChunkCache {
         self.inner.throttle.rate()
     }
 
-    /// Runs work on the cache's threads until the shutdown.
+    /// Runs work on the cache's threads until the shutdown, for the same kind of caller.
     pub(crate) fn start<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
+        let caller = Caller::current().unwrap_or(Caller::Consumer);
         self.inner.tasks.spawn_on(
             self.inner
                 .stop
                 .clone()
-                .run_until_cancelled_owned(Box::pin(work)),
+                .run_until_cancelled_owned(caller.scope(Box::pin(work))),
             &self.inner.threads,
         )
     }

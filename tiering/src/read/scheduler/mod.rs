@@ -16,7 +16,6 @@
 
 mod candidate;
 mod credit;
-mod hedging;
 mod ranges;
 mod reader;
 mod revocation;
@@ -28,7 +27,6 @@ use std::collections::BTreeMap;
 
 use candidate::{Candidate, Limits};
 use credit::Advance;
-pub(crate) use hedging::HedgeBudget;
 pub(crate) use ranges::join_ranges;
 use reader::{Reader, Stream};
 use shares::Shares;

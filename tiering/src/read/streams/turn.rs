@@ -17,6 +17,7 @@ use crate::read::cache::{FetchError, RequestGroup, Requests};
 use crate::read::reader::{Holder, OpenSegment};
 use crate::read::scheduler::StreamId;
 use crate::side::{ChunkRange, SegmentIndex};
+use crate::store::Caller;
 
 /// Batches are published in runs of this size.
 const RUN_BYTES: u64 = 1 << 20;
@@ -128,7 +129,12 @@ impl Turn {
             }
             Ok(handover)
         };
-        match published.await {
+        let published = published.await;
+        if published.is_err() {
+            // A store that backs off fails each request at once, and clients fetch again at once.
+            tokio::time::sleep(Caller::Consumer.pause()).await;
+        }
+        match published {
             Ok(handover) if has_next => drop(done.send(handover)),
             ended => self.streams.publish(self.stream, |stream| {
                 stream.end = Some(ended.map(|_| self.cursor.offset));

@@ -3,8 +3,6 @@
 mod consumers;
 mod patterns;
 
-use std::time::Duration;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -184,16 +182,6 @@ proptest! {
         for pair in gets.iter().flat_map(|get| get.windows(2)) {
             prop_assert!((pair[0].0.end..=pair[0].0.end + 65_536).contains(&pair[1].0.start));
         }
-    }
-
-    #[test]
-    fn hedges_stay_within_their_budget(latencies in vec(0..3000_u64, 0..500)) {
-        let mut budget = HedgeBudget::default();
-        let hedged = latencies.iter().filter(|ms| {
-            budget.note_response(Duration::from_millis(**ms));
-            budget.try_hedge()
-        });
-        prop_assert_eq!(hedged.count(), latencies.len() / 25);
     }
 }
 
