@@ -1,6 +1,7 @@
 //! The monthly cost of each topic (`docs/COST.md`). Pure: brokers measure a [`ClusterUsage`], and [`CostReport`] prices it.
 
 mod budget;
+mod cloud;
 mod error;
 mod estimate;
 mod history;

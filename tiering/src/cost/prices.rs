@@ -7,13 +7,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use strandline_metadata::config::{BrokerConfig, upload_store_url};
+use strandline_metadata::config::BrokerConfig;
 
+use super::cloud::Cloud;
 use super::error::{PRICES_FILE_KEY, PriceError};
 
 const BUILT_IN: &str = include_str!("../../../terraform/prices.json");
-/// A GB for a month, 1 000 PUTs and 1 000 GETs. The sheet's `STANDARD` is that of S3.
-const CLOUD_STORAGE_STANDARD: [f64; 3] = [0.02, 0.005, 0.0004];
 const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_PRICE: f64 = 1e12;
 
@@ -30,7 +29,7 @@ pub struct PriceSheet {
     pub bucket_gb_month: f64,
     pub put_per_1000: f64,
     pub get_per_1000: f64,
-    /// Charged in each of the two zones.
+    /// Charged in each of the two zones, so half the price of a cloud that charges only the sender.
     pub cross_zone_gb: f64,
     pub nat_hour: f64,
     pub storage_classes: BTreeMap<String, ClassPrices>,
@@ -61,23 +60,9 @@ impl PriceSheet {
         }
     }
 
-    /// With the default class of the broker's store.
+    /// The prices of the cloud that has the broker's store.
     pub fn built_in(config: &BrokerConfig) -> serde_json::Result<Self> {
-        let mut sheet: Self = serde_json::from_str(BUILT_IN)?;
-        let default = match upload_store_url(config).split(':').next() {
-            Some("gs") => CLOUD_STORAGE_STANDARD,
-            Some("az") => {
-                let hot = sheet.class(Some("Hot"));
-                [hot.gb_month, hot.put_per_1000, hot.get_per_1000]
-            }
-            _ => return Ok(sheet),
-        };
-        [
-            sheet.bucket_gb_month,
-            sheet.put_per_1000,
-            sheet.get_per_1000,
-        ] = default;
-        Ok(sheet)
+        Ok(Cloud::of(config).prices(serde_json::from_str(BUILT_IN)?))
     }
 
     /// Replaces the entries that a JSON file has.

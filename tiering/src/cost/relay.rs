@@ -231,6 +231,55 @@ mod tests {
         );
     }
 
+    fn in_cloud(url: &str, ingest: f64) -> MeasuredUsage {
+        let config = BrokerConfig {
+            dynamic: [("strandline.remote.store.url".into(), url.into())].into(),
+            ..BrokerConfig::default()
+        };
+        let mut measured = example(ingest);
+        measured.usage.prices = PriceSheet::built_in(&config).unwrap();
+        measured
+    }
+
+    /// The dollars of the advice to give the setting this value.
+    fn advice(measured: &MeasuredUsage, value: &str) -> Option<f64> {
+        let report = CostReport::of(measured, None, WhatIf::default()).unwrap();
+        let change = format!("strandline.relay.enable={value}");
+        let mut savings = report.savings.iter();
+        let advised = savings.find(|saving| saving.command.ends_with(&change))?;
+        Some(advised.dollars_per_month.round())
+    }
+
+    #[test]
+    fn each_cloud_bills_its_own_cross_zone_price_and_gets_the_relay_only_for_a_saving() {
+        for (url, cross_zone, at_30_mb, at_9_mb) in [
+            ("s3://b", 3916.0, Some(2433.0), Some(438.0)),
+            ("gs://b", 1958.0, Some(1008.0), Some(11.0)),
+            ("az://b", 0.0, None, None),
+        ] {
+            let busy = in_cloud(url, 30e6);
+            let billed = report(&busy, "false").topics[0].dollars.cross_zone;
+            assert_eq!(billed.round(), cross_zone, "{url}");
+            assert_eq!(advice(&busy, "true"), at_30_mb, "{url}");
+            assert_eq!(advice(&in_cloud(url, 9e6), "true"), at_9_mb, "{url}");
+        }
+        assert_eq!(advice(&in_cloud("s3://b", 7e6), "true"), Some(248.0));
+        assert_eq!(advice(&in_cloud("gs://b", 7e6), "true"), None);
+        let notes = report(&in_cloud("az://b", 30e6), "true").relay_notes;
+        assert!(notes[0].contains("cross-zone traffic is free"));
+    }
+
+    #[test]
+    fn a_relay_that_loses_money_is_advised_against() {
+        for (url, saving) in [("s3://b", None), ("az://b", Some(315.0))] {
+            let mut measured = in_cloud(url, 30e6);
+            let own = measured.relay.topics.get_mut("t").unwrap();
+            (own.is_enabled, own.saved) = (true, 58e6);
+            measured.relay.requests.puts = 24.0;
+            assert_eq!(advice(&measured, "false"), saving, "{url}");
+        }
+    }
+
     #[test]
     fn a_slow_topic_saves_nothing_and_the_report_says_so() {
         let slow = report(&example(5e6), "true");

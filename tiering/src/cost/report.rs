@@ -16,6 +16,8 @@ use super::usage::{ClusterUsage, MeasuredUsage, TopicUsage};
 const SAVINGS: usize = 3;
 const MAX_OBSTACLES: usize = 100;
 const RELAY_EFFECT: &str = "followers in other zones read from the bucket, and each produce request takes about 300 ms longer";
+const DIRECT_EFFECT: &str = "direct replication costs less than the relay's requests, which end once no topic has the setting";
+const FREE_TRAFFIC: &str = "cross-zone traffic is free, and its requests are not";
 const RELAY_LOSS: &str = "its requests cost more than the traffic that they replace";
 /// The checks of a store at the start fail on purpose.
 const EXPECTED_FAILURES: u64 = 10;
@@ -146,7 +148,8 @@ impl CostReport {
             .filter(|one| is_reported(&one.usage.topic) && is_relayed(one.usage));
         let obstacles = relayed.filter_map(|one| {
             let loss = || (one.relay_saving() < 0.0).then(|| RELAY_LOSS.into());
-            let reason = load.obstacle(one.usage).or_else(loss)?;
+            let free = (prices.cross_zone_gb <= 0.0).then(|| FREE_TRAFFIC.into());
+            let reason = free.or_else(|| load.obstacle(one.usage)).or_else(loss)?;
             Some(format!(
                 "{RELAY_KEY} saves nothing on {}: {reason}",
                 one.usage.topic
@@ -164,20 +167,17 @@ impl CostReport {
             topics.extend(is_reported(&own.usage.topic).then(|| TopicCost::new(own, changed)));
             if is_changed(&own.usage.topic) {
                 savings.extend(savings_of(own, cluster));
-                if !relay.is_enabled(own.usage) {
+                savings.extend(if relay.is_enabled(own.usage) {
+                    let change = format!("{RELAY_KEY}=false");
+                    Saving::of(own, cluster, -own.relay_saving(), &change, DIRECT_EFFECT)
+                } else {
                     let relayed = Estimate {
                         relay: own_load.predicted_with(own.usage),
                         ..*own
                     };
                     let change = format!("{RELAY_KEY}=true");
-                    savings.extend(Saving::of(
-                        own,
-                        cluster,
-                        relayed.relay_saving(),
-                        &change,
-                        RELAY_EFFECT,
-                    ));
-                }
+                    Saving::of(own, cluster, relayed.relay_saving(), &change, RELAY_EFFECT)
+                });
             }
         }
         if let Some(topic) = topic.filter(|_| topics.is_empty()) {
