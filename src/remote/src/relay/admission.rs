@@ -177,12 +177,24 @@ impl Relay {
         } else if client.pace.rests(now) {
             return Err(Fallback::SlowClient);
         }
+        // The batch of a quiet partition must not hide the backlog of a busy one.
+        let oldest = candidates.iter().map(|one| one.timestamp_ms).min();
+        let released = client.last.as_ref().and_then(|last| last.0.at.get());
+        let wall_ms = now_ms();
+        let arrival = Arrival {
+            at: now,
+            wall_ms,
+            bytes,
+            age_ms: wall_ms.saturating_sub(oldest.unwrap_or(0)),
+            gap: released.map(|at| now.duration_since(*at)),
+        };
         {
             let state = &mut *self.state.lock();
             if !state
                 .rate
                 .admit(now, bytes, state.settings.min_bytes_per_second)
             {
+                client.pace.observe_at_low_rate(&arrival);
                 return Err(Fallback::LowRate);
             }
             state.has_traffic = true;
@@ -192,16 +204,6 @@ impl Relay {
             }
         }
         self.own_store().ok_or(Fallback::Store)?;
-        let newest = candidates.iter().map(|one| one.timestamp_ms).max();
-        let released = client.last.as_ref().and_then(|last| last.0.at.get());
-        let wall_ms = now_ms();
-        let arrival = Arrival {
-            at: now,
-            wall_ms,
-            bytes,
-            age_ms: wall_ms.saturating_sub(newest.unwrap_or(0)),
-            gap: released.map(|at| now.duration_since(*at)),
-        };
         match client.pace.observe(&arrival) {
             Verdict::Relay => {}
             Verdict::Trial => return Err(Fallback::Trial),

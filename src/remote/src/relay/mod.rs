@@ -7,14 +7,20 @@
 //! | module | job |
 //! |---|---|
 //! | `admission` | decides whether a request waits, and adds its batches to the open object |
-//! | `pace` | the rate that pays for the requests, trials that find slow clients, probes after a failure; pure |
+//! | `pace` | the rate that pays for the requests, and trials that find slow clients; pure |
+//! | `backlog` | finds a slow client by the age of its records; pure |
+//! | `failures` | the rate of failures that ends the relay to a follower, and the probes after it; pure |
 //! | `shipment` | writes an object, and has each follower read its section |
 //! | `section` | the format; pure |
 //! | `references` | replaces batches in a follower's fetch |
 //! | `stats` | counters, and notes for an operator |
 
 mod admission;
+mod backlog;
 mod error;
+mod failures;
+#[cfg(test)]
+mod limited_producer;
 mod pace;
 mod references;
 mod section;
@@ -43,7 +49,8 @@ pub use shipment::ReadSection;
 pub use crate::relay_stats::{Fallback, RelayStats};
 
 use self::admission::OpenObject;
-use self::pace::{Probes, RateGate};
+use self::failures::{FailureRate, Probes};
+use self::pace::RateGate;
 use self::references::Delivered;
 use crate::Tier;
 use crate::relay_stats::LoggedFailure;
@@ -72,7 +79,8 @@ struct State {
     rate: RateGate,
     /// Since the last interval. Without traffic, no probe is worth its requests.
     has_traffic: bool,
-    /// The followers whose last section did not arrive.
+    failure_rates: BTreeMap<BrokerId, FailureRate>,
+    /// The followers that get only probes.
     failing: BTreeMap<BrokerId, Probes>,
     recovered: BTreeMap<BrokerId, Probes>,
     logged: BTreeMap<BrokerId, LoggedFailure>,
@@ -163,6 +171,7 @@ impl Relay {
                 next_number: rand::random(),
                 rate: RateGate::default(),
                 has_traffic: false,
+                failure_rates: BTreeMap::new(),
                 failing: BTreeMap::new(),
                 recovered: BTreeMap::new(),
                 logged: BTreeMap::new(),
@@ -243,9 +252,11 @@ impl Relay {
         );
         drop(topics);
         let state = &mut *self.state.lock();
+        let is_live = |id: &BrokerId| image.live_brokers().any(|broker| broker.id == *id);
         for followers in [&mut state.failing, &mut state.recovered] {
-            followers.retain(|id, _| image.live_brokers().any(|broker| broker.id == *id));
+            followers.retain(|id, _| is_live(id));
         }
+        state.failure_rates.retain(|id, _| is_live(id));
         state.logged.retain(|id, _| state.failing.contains_key(id));
     }
 }

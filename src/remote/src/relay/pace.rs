@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use super::backlog::{Backlog, Lag};
+
 const SECOND: Duration = Duration::from_secs(1);
 const RATE_SECONDS: u32 = 10;
 /// A client may have a backlog when its batches arrive so much older than they once did.
@@ -24,13 +26,12 @@ const TRIAL_MS: i64 = 1_500;
 const SLOW_TENTHS: usize = 22;
 /// Fewer requests in a trial are chance.
 const TRIAL_REQUESTS: u32 = 8;
+/// A longer time without a request in a trial may be a stall of the broker.
+const STALL_MS: i64 = 500;
+/// While a client has a backlog, so many stalled trials in a row are repeated.
+const MAX_STALLED_TRIALS: u32 = 3;
 const FIRST_REST: Duration = Duration::from_mins(1);
 const LONGEST_REST: Duration = Duration::from_mins(16);
-const LONGEST_PROBE_PAUSE: Duration = Duration::from_secs(8);
-/// A store may take a small probe and fail under load. A failure so soon after a probe doubles the
-/// pause before the next one.
-const RELAPSE: Duration = Duration::from_secs(15);
-const LONGEST_FIRST_PAUSE: Duration = Duration::from_mins(2);
 
 /// Tells whether the bytes of the last ten seconds pay for the requests.
 #[derive(Default)]
@@ -64,7 +65,7 @@ pub(super) struct Arrival {
     pub at: Instant,
     pub wall_ms: i64,
     pub bytes: usize,
-    /// Of its newest record, by the client's timestamp.
+    /// Of the newest record in its oldest batch, by the client's timestamp.
     pub age_ms: i64,
     /// Since the release of the request before; `None` while that one still waits.
     pub gap: Option<Duration>,
@@ -79,11 +80,12 @@ pub(super) enum Verdict {
 }
 
 /// A short time of direct replication, which shows whether the relay limits a client. Timestamps
-/// cannot: a client may block on its own buffer, replay old records or forward late events.
+/// may not: a client may block on its own buffer, replay old records or forward late events.
 #[derive(Default)]
 struct Trial {
     begins_ms: i64,
-    /// A backlog may bring the trial forward to this time, unless it did so with the one before.
+    /// A backlog may bring the trial forward to this time, unless it did so with the one before,
+    /// and that one has not stalled.
     earliest_ms: Option<i64>,
     is_early: bool,
     /// The trial before had requests, but too few to decide.
@@ -92,6 +94,11 @@ struct Trial {
     relayed_bytes: usize,
     direct_bytes: usize,
     direct_requests: u32,
+    /// Since the beginning.
+    last_request_ms: i64,
+    has_stalled: bool,
+    /// Of the trials just before.
+    stalled_trials: u32,
 }
 
 fn next_multiple(wall_ms: i64, period_ms: i64) -> i64 {
@@ -116,11 +123,22 @@ impl Trial {
         }
     }
 
-    fn observe(&mut self, arrival: &Arrival) -> Verdict {
+    /// Returns whether the request falls into the trial.
+    fn count(&mut self, arrival: &Arrival) -> bool {
         let since_ms = arrival.wall_ms - self.begins_ms;
-        if (0..TRIAL_MS).contains(&since_ms) {
+        let is_running = (0..TRIAL_MS).contains(&since_ms);
+        if is_running {
             self.direct_bytes += arrival.bytes;
             self.direct_requests += 1;
+            self.has_stalled |= since_ms - self.last_request_ms > STALL_MS;
+            self.last_request_ms = since_ms;
+        }
+        is_running
+    }
+
+    fn observe(&mut self, arrival: &Arrival) -> Verdict {
+        let since_ms = arrival.wall_ms - self.begins_ms;
+        if self.count(arrival) {
             return Verdict::Trial;
         } else if (-TRIAL_PERIOD_MS - BASELINE_MS..0).contains(&since_ms) {
             return Verdict::Relay;
@@ -134,12 +152,18 @@ impl Trial {
             *self = Self {
                 relayed_bytes: self.relayed_bytes,
                 is_repeat: self.is_repeat || self.direct_requests > 0,
+                stalled_trials: self.stalled_trials,
                 ..Self::after(arrival.wall_ms, FIRST_TRIAL_PERIOD_MS)
             };
             return Verdict::Relay;
         }
         let ended = std::mem::replace(self, Self::after(arrival.wall_ms, TRIAL_PERIOD_MS));
-        self.earliest_ms.take_if(|_| ended.is_early);
+        let has_stalled = ended.has_stalled || TRIAL_MS - ended.last_request_ms > STALL_MS;
+        if has_stalled && ended.stalled_trials < MAX_STALLED_TRIALS {
+            self.stalled_trials = ended.stalled_trials + 1;
+        } else if ended.is_early {
+            self.earliest_ms = None;
+        }
         let is_faster = ended.direct_bytes > ended.relayed_bytes / 10 * SLOW_TENTHS;
         if is_faster && ended.direct_requests >= TRIAL_REQUESTS {
             Verdict::Slow
@@ -154,6 +178,7 @@ struct Window {
     began: Instant,
     bytes: usize,
     late_bytes: usize,
+    least: Lag,
 }
 
 /// Finds a connection that cannot keep up at the relay's latency.
@@ -163,6 +188,7 @@ pub(super) struct ClientPace {
     window: Option<Window>,
     lockstep: u32,
     trial: Option<Trial>,
+    backlog: Backlog,
     /// The start and the length of the last time without the relay.
     rest: Option<(Instant, Duration)>,
 }
@@ -173,15 +199,26 @@ impl ClientPace {
             .is_some_and(|(began, length)| now.duration_since(began) < length)
     }
 
+    /// Takes a request that is direct because the [`RateGate`] is closed. A limited client can close
+    /// the gate itself, in the rhythm of its trials, which would then never see a request.
+    pub fn observe_at_low_rate(&mut self, arrival: &Arrival) {
+        if let Some(trial) = &mut self.trial {
+            trial.count(arrival);
+        }
+    }
+
     /// Each rest is twice as long as the one before.
     pub fn observe(&mut self, arrival: &Arrival) -> Verdict {
         let first = || Trial::after(arrival.wall_ms, FIRST_TRIAL_PERIOD_MS);
-        let verdict = match self.trial.get_or_insert_with(first).observe(arrival) {
+        let mut verdict = match self.trial.get_or_insert_with(first).observe(arrival) {
             Verdict::Relay if self.is_in_lockstep(arrival) => Verdict::Slow,
             other => other,
         };
-        if verdict == Verdict::Relay {
-            self.measure(arrival);
+        if verdict == Verdict::Relay
+            && let Some(window) = self.measure(arrival)
+            && self.backlog.observe(window.least)
+        {
+            verdict = Verdict::Slow;
         }
         if verdict == Verdict::Slow {
             let recent = self
@@ -190,6 +227,7 @@ impl ClientPace {
             let length = recent.map_or(FIRST_REST, |(_, length)| LONGEST_REST.min(length * 2));
             *self = Self {
                 rest: Some((arrival.at, length)),
+                backlog: std::mem::take(&mut self.backlog).into_rest(),
                 ..Self::default()
             };
         }
@@ -203,8 +241,12 @@ impl ClientPace {
         self.lockstep >= LOCKSTEP_REQUESTS
     }
 
-    /// Tells the next trial of the rate with the relay, and of a backlog.
-    fn measure(&mut self, arrival: &Arrival) {
+    /// Tells the next trial of the rate with the relay, and of a backlog. Returns a window that has ended.
+    fn measure(&mut self, arrival: &Arrival) -> Option<Window> {
+        let lag = Lag {
+            wall_ms: arrival.wall_ms,
+            age_ms: arrival.age_ms,
+        };
         let least = self.least_age_ms.get_or_insert(arrival.age_ms);
         *least = arrival.age_ms.min(*least);
         let is_late = arrival.age_ms.saturating_sub(*least) > BACKLOG_MS;
@@ -212,7 +254,11 @@ impl ClientPace {
             began: arrival.at,
             bytes: 0,
             late_bytes: 0,
+            least: lag,
         });
+        if lag.age_ms < window.least.age_ms {
+            window.least = lag;
+        }
         window.bytes += arrival.bytes;
         window.late_bytes += if is_late { arrival.bytes } else { 0 };
         let is_over = arrival.at.duration_since(window.began) >= SECOND;
@@ -222,38 +268,7 @@ impl ClientPace {
                 trial.bring_forward(arrival.wall_ms);
             }
         }
-        self.window.take_if(|_| is_over);
-    }
-}
-
-/// The schedule of the probes for a follower that gets no sections.
-pub(super) struct Probes {
-    last: Instant,
-    pause: Duration,
-    first_pause: Duration,
-}
-
-impl Probes {
-    /// `before` ended with a probe that arrived.
-    pub fn after_failure(now: Instant, before: Option<Self>) -> Self {
-        let relapsed = before.filter(|before| now.duration_since(before.last) < RELAPSE);
-        let pause = relapsed.map_or(SECOND, |before| {
-            LONGEST_FIRST_PAUSE.min(before.first_pause * 2)
-        });
-        Self {
-            last: now,
-            pause,
-            first_pause: pause,
-        }
-    }
-
-    /// A due probe counts as sent.
-    pub fn take_due(&mut self, now: Instant) -> bool {
-        let is_due = now.duration_since(self.last) >= self.pause;
-        if is_due {
-            (self.last, self.pause) = (now, LONGEST_PROBE_PAUSE.min(self.pause * 2));
-        }
-        is_due
+        self.window.take_if(|_| is_over)
     }
 }
 
@@ -281,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_for_each_response_ends_the_relay_for_a_client_and_no_timestamp_does() {
+    fn a_wait_for_each_response_ends_the_relay_for_a_client_and_late_events_do_not() {
         let rest =
             |request: fn(i64) -> _| first_rest(&mut ClientPace::default(), Instant::now(), request);
         assert_eq!(rest(|_| (0, Some(2))), Some(7));
@@ -406,21 +421,6 @@ mod tests {
             assert!(pace.rests(now) && !pace.rests(now + SECOND));
             now += SECOND;
         }
-    }
-
-    #[test]
-    fn a_store_that_takes_only_the_probes_is_tried_ever_more_rarely() {
-        let (mut now, mut before) = (Instant::now(), None);
-        let pauses = [1, 1, 1, 1, 1, 1, 1, 1, 1, 60].map(|relayed_seconds| {
-            now += SECOND * relayed_seconds;
-            let probes = Probes::after_failure(now, before.take());
-            let probes = before.insert(probes);
-            (1..1000).find(|_| {
-                now += SECOND;
-                probes.take_due(now)
-            })
-        });
-        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 120, 120, 1].map(Some));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Writes a relay object, and has each follower read its section. Followers with the same batches
-//! share a section. One failure ends the relay to a follower, until a probe arrives in time.
+//! share a section. The store client hedges slow requests. A high rate of failures ends the relay to
+//! a follower, until a probe arrives in time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use super::admission::{BATCH_OVERHEAD_BYTES, Batch, OpenObject};
 use super::error::{DeliveryError, ReadSectionError};
-use super::pace::Probes;
+use super::failures::Probes;
 use super::section::{self, PREFIX_BYTES, SectionKey, TAG_BYTES};
 use super::{Fallback, Relay};
 use crate::relay_stats::Subject;
@@ -201,8 +202,10 @@ impl Relay {
         };
         let (stats, read) = (&self.tier.relay, read.await);
         let state = &mut *self.state.lock();
+        let failure_rate = state.failure_rates.entry(follower).or_default();
         match read {
             Ok(true) => {
+                failure_rate.note_success();
                 // Another follower may hold the requests until the deadline.
                 let expiry = object.deadline() + LIFETIME;
                 self.delivered
@@ -221,6 +224,11 @@ impl Relay {
                 stats.fall_back(Fallback::Store, section.batches.len());
                 let problem = format!("a relay object has not reached broker {follower}: {reason}");
                 stats.note(Subject::Follower(follower), &problem);
+                failure_rate.note_failure();
+                if !failure_rate.is_too_high() && !state.failing.contains_key(&follower) {
+                    tracing::debug!(%follower, reason, "one relay object is lost or late");
+                    return;
+                }
                 let logged = state.logged.entry(follower).or_default();
                 if logged.is_news(&reason, Instant::now()) || !state.failing.contains_key(&follower)
                 {
