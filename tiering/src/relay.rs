@@ -1,15 +1,18 @@
 //! The objects that carry batches to followers (ADR 83). No log refers to one, so losing it costs
 //! only a direct transfer. The garbage collector deletes them by their age.
+//!
+//! Slow requests are hedged. Both PUTs of an object have the same bytes, so their order is irrelevant.
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use object_store::ObjectStoreExt;
 use object_store::path::Path;
+use object_store::{ObjectStoreExt, PutPayload};
 use uuid::Uuid;
 
 use crate::keys::RELAY;
-use crate::store::RemoteStore;
+use crate::meter::Operation;
+use crate::store::{Caller, RemoteStore};
 
 impl RemoteStore {
     fn relay_key(&self, id: Uuid) -> Path {
@@ -22,8 +25,10 @@ impl RemoteStore {
         id: Uuid,
         sections: Vec<Bytes>,
     ) -> object_store::Result<bool> {
-        let payload = sections.into_iter().collect();
-        self.put_once(&self.relay_key(id), payload).await
+        let key = self.relay_key(id);
+        let payload: PutPayload = sections.into_iter().collect();
+        let put = || self.put_once(&key, payload.clone());
+        self.hedged(Caller::Relay, Operation::Put, put).await
     }
 
     pub async fn read_relay_object(
@@ -31,6 +36,8 @@ impl RemoteStore {
         id: Uuid,
         range: Range<u64>,
     ) -> object_store::Result<Bytes> {
-        self.reads.get_range(&self.relay_key(id), range).await
+        let key = self.relay_key(id);
+        let get = || self.reads.get_range(&key, range.clone());
+        self.hedged(Caller::Relay, Operation::Get, get).await
     }
 }

@@ -12,10 +12,10 @@ use crate::*;
 
 const RELAYED: (&str, &str) = ("strandline.relay.enable", "true");
 
-struct Zones {
-    s3: S3Server,
-    cluster: TestCluster,
-    leader: i32,
+pub(super) struct Zones {
+    pub s3: S3Server,
+    pub cluster: TestCluster,
+    pub leader: i32,
     written: Vec<bytes::Bytes>,
 }
 
@@ -24,7 +24,7 @@ impl Zones {
         Self::start_with(&[], topic).await
     }
 
-    async fn start_with(more: &[(&str, &str)], topic: &[(&str, &str)]) -> Self {
+    pub async fn start_with(more: &[(&str, &str)], topic: &[(&str, &str)]) -> Self {
         let s3 = S3Server::start().await;
         let endpoint = s3.endpoint();
         let properties = [
@@ -54,7 +54,7 @@ impl Zones {
     }
 
     /// Several batches in flight, on a new connection.
-    async fn write(&mut self) {
+    pub async fn write(&mut self) {
         let cluster = Cluster::new(&self.cluster.bootstrap(), ClientOptions::default());
         let options = ProducerOptions {
             batch_bytes: 10_000,
@@ -78,7 +78,7 @@ impl Zones {
         assert!(failed.try_iter().all(|error| error.is_none()));
     }
 
-    async fn send_without_waiting(&mut self, batches: usize, bytes: usize) -> Producer {
+    pub async fn send_without_waiting(&mut self, batches: usize, bytes: usize) -> Producer {
         let cluster = Cluster::new(&self.cluster.bootstrap(), ClientOptions::default());
         let options = ProducerOptions {
             batch_bytes: 100,
@@ -98,7 +98,7 @@ impl Zones {
     }
 
     /// The sum of the samples that contain `part`.
-    async fn metric(&self, id: i32, part: &str) -> u64 {
+    pub async fn metric(&self, id: i32, part: &str) -> u64 {
         let page = self.cluster.http_get(id, "/metrics").await;
         let samples = page
             .lines()
@@ -108,7 +108,7 @@ impl Zones {
             .sum()
     }
 
-    async fn write_until_more(&mut self, part: &str) {
+    pub async fn write_until_more(&mut self, part: &str) {
         let before = self.metric(self.leader, part).await;
         strandline_tests::within(strandline_tests::PATIENCE, part, async || {
             self.write().await;
@@ -120,7 +120,7 @@ impl Zones {
     }
 
     /// Every replica's file has the written records, once and in order.
-    async fn compare(mut self) {
+    pub async fn compare(mut self) {
         self.cluster.wait_until_in_sync("t").await;
         self.write().await;
         self.cluster.stop_all().await;
@@ -144,7 +144,7 @@ impl Zones {
     }
 }
 
-const BY_RELAY: &str = r#"path="relay""#;
+pub(super) const BY_RELAY: &str = r#"path="relay""#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_get_references_and_the_bucket_ends_empty() {
@@ -213,12 +213,9 @@ async fn a_restart_of_the_leader_or_a_follower_under_waiting_requests_loses_and_
     let mut zones = Zones::start(&[]).await;
     for stops_leader in [true, false, true] {
         zones.write_until_more(BY_RELAY).await;
-        zones.s3.inject(
-            "GET",
-            "/relay/",
-            1,
-            Fault::SlowFirstByte(Duration::from_secs(2)),
-        );
+        // Of both followers, with their hedges.
+        let slow = Fault::SlowFirstByte(Duration::from_secs(2));
+        zones.s3.inject("GET", "/relay/", 4, slow);
         let gets = zones.s3.count("GET", "/relay/");
         let producer = zones.send_without_waiting(8, 1000).await;
         eventually("the requests wait", || async {
@@ -237,7 +234,7 @@ async fn a_restart_of_the_leader_or_a_follower_under_waiting_requests_loses_and_
     zones.compare().await;
 }
 
-/// The other follower's GET hangs, and holds the request until the timeout.
+/// The other follower's GETs hang, and hold the request until the timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_restarts_between_its_section_and_its_fetch_gets_the_whole_batch() {
     const BYTES: u64 = 60_000;
@@ -255,14 +252,15 @@ async fn a_follower_that_restarts_between_its_section_and_its_fetch_gets_the_who
         let reaches_both = zones.metric(zones.leader, BY_RELAY).await - relayed > 2 * 40_000;
         reaches_both.then_some(())?;
         let before = downloaded(&zones).await;
-        zones.s3.inject("GET", "/relay/", 1, Fault::Hang);
+        let prompt = Fault::SlowFirstByte(Duration::ZERO);
+        zones.s3.inject("GET", "/relay/", 1, prompt);
+        zones.s3.inject("GET", "/relay/", u32::MAX, Fault::Hang);
         let producer = zones.send_without_waiting(1, BYTES as usize).await;
         let reader = eventually("one follower has its section", || async {
             let mut nodes = (1..).zip(downloaded(&zones).await.into_iter().zip(&before));
             nodes.find_map(|(id, (now, before))| (now - before >= BYTES).then_some(id))
         })
         .await;
-        zones.s3.inject("GET", "/relay/", u32::MAX, Fault::Hang);
         zones.cluster.stop(reader).await;
         zones.cluster.resume(reader).await;
         producer.flush().await;

@@ -27,6 +27,8 @@ class Proxy:
         self.delay = lambda _number: 0
         # For relay objects instead, by the price class.
         self.relay_delays = {}
+        # The seconds that replace the delay of each hundredth PUT and GET of a relay object.
+        self.relay_tail = 0.0
         self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
         threading.Thread(target=self.serve, args=[socket.create_server(("127.0.0.1", 9001), backlog=1024)], daemon=True).start()
 
@@ -68,6 +70,9 @@ class Proxy:
                 if "/relay/" in target:
                     self.counts[f"relay {price_class(method, target)}"] += 1
                     delay = self.relay_delays.get(price_class(method, target), 0)
+                    if self.relay_tail and self.counts[f"relay {price_class(method, target)}"] % 100 == 0:
+                        self.counts["relay tail"] += 1
+                        delay = self.relay_tail
             time.sleep(delay)
             server.sendall(head + line)
             while length and (block := stream.read(min(length, BLOCK))):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from cluster import main, measured, metric
 from confluent_kafka import Producer
-from machine import sh, wait_for
+from machine import Machine, sh, wait_for
 from proxy import Proxy
 from topics import cpu_seconds, peak_megabytes
 
@@ -135,6 +135,25 @@ def scale(machine, proxy):
         assert result.bytes < 0.25 * 2 * 2_000_000, "a quarter of the bytes of direct replication"
 
 
+def tail(machine: Machine, proxy: Proxy) -> None:
+    """One of a hundred PUTs and GETs takes 2.5 s, at a rate that a debug build sustains."""
+    cluster = start(machine, proxy, "strandline.relay.min.bytes.per.second=100000")
+    proxy.relay_tail = 2.5
+    for partitions in (12, 120):
+        topic = f"t{partitions}"
+        cluster.create(topic, partitions, RELAYED)
+        wait_for("the leaders", lambda topic=topic: "Leader: none" not in cluster.tool("kafka-topics", f"--describe --topic {topic}"))
+        before = proxy.counts["relay tail"]
+        result = run(cluster, proxy, "java", topic, partitions, rate=2000, seconds=60)
+        slow = proxy.counts["relay tail"] - before
+        samples = (f'strandline_relay_bytes_total{{topic="{topic}",path="{path}"}}' for path in ("relay", "direct"))
+        relayed, direct = (sum(metric(node, sample) for node in cluster.nodes) for sample in samples)
+        share = relayed / (relayed + direct)
+        measured(f"{slow} slow requests: the relay carries {share:.3f} of the bytes; {fallbacks(cluster, 'store'):.0f} store fallbacks")
+        assert slow >= 10 and share >= 0.9
+        assert result.puts <= 4.4 and result.gets <= 2 * 4.4, "hedges add at most a tenth to the requests"
+
+
 def neighbour(machine, proxy):
     """A direct topic with its own producer, beside a busy topic that is switched."""
     cluster, p99 = start(machine, proxy), collections.defaultdict(list)
@@ -204,5 +223,5 @@ def fallback(machine, proxy):
     assert max(memory) <= limit and fallbacks(cluster, "store") > 0
 
 
-SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, scale, neighbour, fallback)}
+SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, scale, tail, neighbour, fallback)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))

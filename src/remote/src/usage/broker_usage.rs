@@ -9,7 +9,8 @@ use strandline_metadata::PartitionImage;
 use strandline_node::Node;
 use strandline_replica::partition::PartitionManager;
 use strandline_tiering::cost::{Counter, RateHistory, Traffic};
-use strandline_tiering::meter::Account;
+use strandline_tiering::meter::{Account, Operation};
+use strandline_tiering::store::Caller;
 use strandline_types::{BrokerId, TopicId};
 
 use crate::Tier;
@@ -100,9 +101,16 @@ impl BrokerUsage {
         for (id, bytes) in tier.relay.topics() {
             topics.entry(id).or_default().relayed_bytes = bytes.relayed;
         }
+        let hedges = |operation| {
+            let stores = tier.store.all();
+            let counts = stores.map(|(_, store)| store.hedged_requests(Caller::Relay, operation));
+            counts.sum::<u64>()
+        };
         Self {
-            relay_requests: [&tier.relay.puts, &tier.relay.gets]
-                .map(|count| count.load(Ordering::Relaxed)),
+            relay_requests: [
+                tier.relay.puts.load(Ordering::Relaxed) + hedges(Operation::Put),
+                tier.relay.gets.load(Ordering::Relaxed) + hedges(Operation::Get),
+            ],
             relay_notes: tier.relay.notes(),
             seconds: tier.opened.elapsed().as_secs_f64(),
             accounts: tier.store.meter.accounts(),

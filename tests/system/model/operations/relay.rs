@@ -1,5 +1,7 @@
 //! Replication through the bucket, which must change nothing that the model can see.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use rand::RngExt;
 
@@ -32,6 +34,13 @@ impl Worker<'_> {
     #[expect(clippy::unnecessary_wraps, reason = "all operations have one type")]
     pub(super) fn lose_relay_objects(&mut self) -> Result<()> {
         let store = &self.run.cluster.store.server;
+        if self.rng.random_bool(0.3) {
+            let method = pick(&mut self.rng, &["PUT", "GET"]);
+            self.event(format!("slow {method} of relay objects"));
+            let slow = Fault::SlowFirstByte(Duration::from_millis(2500));
+            store.inject(method, "/relay/", pick(&mut self.rng, &[1, 3]), slow);
+            return Ok(());
+        }
         if self.rng.random() {
             self.event("corrupt relay objects");
             store.inject(
