@@ -67,7 +67,10 @@ async fn single_lost_objects_do_not_end_the_relay_but_three_close_together_do() 
     let before = zones.metric(zones.leader, STORE_FALLBACKS).await;
     assert_eq!(relayed_copies(&mut zones).await, 0);
     let fallbacks = zones.metric(zones.leader, STORE_FALLBACKS).await - before;
-    assert_eq!(fallbacks, 1, "a request that waits would count for each follower");
+    assert_eq!(
+        fallbacks, 1,
+        "a request that waits would count for each follower"
+    );
     zones.s3.heal();
     zones.write_until_more(BY_RELAY).await;
     zones.compare().await;

@@ -60,7 +60,10 @@ impl Cloud {
 fn endpoint_host(config: &BrokerConfig) -> Option<String> {
     let id = config.get("strandline.remote.copy.store");
     let infix = id.filter(|id| !id.is_empty()).map(|id| id + ".");
-    let key = format!("strandline.remote.store.{}endpoint", infix.unwrap_or_default());
+    let key = format!(
+        "strandline.remote.store.{}endpoint",
+        infix.unwrap_or_default()
+    );
     let endpoint = config.get(&key)?;
     let (_, rest) = endpoint.split_once("://")?;
     rest.split(['/', ':']).next().map(str::to_ascii_lowercase)

@@ -11,6 +11,9 @@ const INTERVAL_MS: i64 = 250;
 /// A PUT and a GET.
 const SHIPMENT_MS: i64 = 160;
 
+/// The age that the timestamps show, from the true age and the time since the start.
+type ShownAge = fn(i64, i64) -> i64;
+
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
     first_ms: i64,
@@ -21,8 +24,7 @@ struct Scenario {
     stalled_trials: u32,
     /// With 0, the gate is always open, as when other clients keep the broker busy.
     min_bytes_per_second: u64,
-    /// The age that the timestamps show, from the true age and the time since the start.
-    age_ms: fn(i64, i64) -> i64,
+    age_ms: ShownAge,
 }
 
 const UNTUNED: Scenario = Scenario {
@@ -67,18 +69,17 @@ impl Scenario {
                 age_ms: (self.age_ms)(wall_ms - due_ms, elapsed_ms),
                 gap: None,
             };
+            // The first requests of a trial pass, so that it is not sparse.
+            let may_stall = wall_ms % 1000 >= 250 && wall_ms > stalled_until_ms + 1000;
             let mut released_ms = wall_ms;
             match self.admit(&mut gate, &mut pace, &arrival) {
                 Some(Verdict::Relay) => {
                     released_ms += INTERVAL_MS - wall_ms % INTERVAL_MS + SHIPMENT_MS;
                     relayed += 1;
                 }
-                Some(Verdict::Trial) if self.stalled_trials > 0 => {
-                    // The first requests pass, so that the trial is not sparse.
-                    if wall_ms % 1000 >= 250 && wall_ms > stalled_until_ms + 1000 {
-                        self.stalled_trials -= 1;
-                        stalled_until_ms = wall_ms + 1400;
-                    }
+                Some(Verdict::Trial) if self.stalled_trials > 0 && may_stall => {
+                    self.stalled_trials -= 1;
+                    stalled_until_ms = wall_ms + 1400;
                 }
                 Some(Verdict::Slow) => outcome.rests_ms.push(elapsed_ms),
                 _ => {}
@@ -171,7 +172,7 @@ fn the_lag_of_a_producer_that_is_barely_limited_stays_bounded() {
 
 #[test]
 fn a_producer_that_keeps_up_stays_relayed_whatever_its_timestamps() {
-    let cases: [(fn(i64, i64) -> i64, usize); 6] = [
+    let cases: [(ShownAge, usize); 6] = [
         (|age_ms, _| age_ms, 0),
         // A replay that is faster than the clock, and late events.
         (|_, ms| 86_400_000 - 5 * ms, 0),
