@@ -49,6 +49,15 @@ impl DiskUse {
 /// The requests to commit, by the position of their replica in `replicas`. A replica may then delete its
 /// segments below `end_offset`, which is 0 if it evicts none.
 pub fn plan_eviction(disk: DiskUse, replicas: &[Observation]) -> BTreeMap<usize, Eviction> {
+    plan_freeing(disk, disk.excess_bytes(), replicas)
+}
+
+/// Evicts the oldest uploaded segments until they add up to `excess_bytes`.
+pub(super) fn plan_freeing(
+    disk: DiskUse,
+    mut excess_bytes: u64,
+    replicas: &[Observation],
+) -> BTreeMap<usize, Eviction> {
     let min_roll_bytes = (disk.capacity_bytes / 4)
         .checked_div(replicas.len() as u64)
         .unwrap_or(0)
@@ -114,7 +123,6 @@ pub fn plan_eviction(disk: DiskUse, replicas: &[Observation]) -> BTreeMap<usize,
         request.upload_end_offset = end_offset;
         wanted_bytes = wanted_bytes.saturating_sub(bytes);
     }
-    let mut excess_bytes = disk.excess_bytes();
     copied.sort_by_key(|(appended_ms, ..)| *appended_ms);
     for (_, position, segment) in copied {
         let Some(request) = requests.get_mut(&position).filter(|_| excess_bytes > 0) else {

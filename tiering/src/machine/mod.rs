@@ -15,8 +15,10 @@
 
 mod eviction;
 mod explanation;
+mod growth;
 mod idle;
 mod observation;
+mod outage;
 mod pages;
 mod retention;
 mod takeover;
@@ -37,7 +39,11 @@ use crate::manifest::ManifestPage;
 use crate::reconciliation::Election;
 pub use eviction::{DiskUse, plan_eviction};
 pub use explanation::Explanation;
+#[doc(hidden)]
+pub use growth::{GrowthSample, LogGrowth};
 pub use observation::{LocalReplica, Observation, Role, Sealed, is_urgent};
+#[doc(hidden)]
+pub use outage::{Outage, OutageObstacle, StoreWarnings, plan_outage_eviction};
 use pages::Draft;
 pub use takeover::{Takeover, start_after_disabling, take_over};
 use uploads::Uploads;

@@ -429,7 +429,11 @@ impl Partition {
     /// used.
     #[doc(hidden)]
     pub fn try_take_space(&self, bytes: u64) -> bool {
-        !self.is_full_elsewhere() && self.health.take(self.log_dir(), bytes)
+        let is_taken = !self.is_full_elsewhere() && self.health.take(self.log_dir(), bytes);
+        if is_taken && self.config.load().remote_storage_enable {
+            self.health.count_tiered_append(self.log_dir(), bytes);
+        }
+        is_taken
     }
 
     /// The message for a client after [`Partition::try_take_space`] has failed.

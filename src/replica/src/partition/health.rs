@@ -9,7 +9,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustix::io::Errno;
 use strandline_log::{DiskSpace, LogDir, LogError};
@@ -79,6 +79,7 @@ struct Directory {
     failed: AtomicBool,
     full: AtomicBool,
     other_disks: OtherDisks,
+    tiered_appended_bytes: AtomicU64,
     /// A flush has waited for file descriptors or memory.
     has_postponed: AtomicBool,
     /// The files of corrupt flush journals, until an operator removes them.
@@ -94,6 +95,7 @@ impl Health {
             failed: AtomicBool::new(false),
             full: AtomicBool::new(!dir.space.has_room()),
             other_disks: OtherDisks::default(),
+            tiered_appended_bytes: AtomicU64::new(0),
             has_postponed: AtomicBool::new(false),
             corrupt_journals: Mutex::new(dir.corrupt_journals().to_vec()),
         });
@@ -157,6 +159,20 @@ impl Health {
             self.note_full(directory);
         }
         enough
+    }
+
+    pub(super) fn count_tiered_append(&self, index: usize, bytes: u64) {
+        if let Some(directory) = self.directories.get(index) {
+            let total = &directory.tiered_appended_bytes;
+            total.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// The bytes that leaders and followers of tiered topics have appended in a directory since the start.
+    #[doc(hidden)]
+    pub fn tiered_appended_bytes(&self, index: usize) -> u64 {
+        let directory = self.directories.get(index);
+        directory.map_or(0, |d| d.tiered_appended_bytes.load(Ordering::Relaxed))
     }
 
     pub(crate) fn has_space_to_clean(&self, index: usize) -> bool {
