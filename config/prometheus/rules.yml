@@ -138,6 +138,30 @@ groups:
         annotations:
           summary: "Sealed segments of {{ $labels.topic }} have waited {{ $value | humanizeDuration }} for the bucket. Nothing is lost; local disks fill up."
           runbook: The object store is down
+      - alert: StrandlineShortOutageTolerance
+        expr: strandline_log_dir_outage_tolerance_seconds < 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} can last through an outage of the object store for only {{ $value | humanizeDuration }}."
+          runbook: A disk would not last through an outage
+      - alert: StrandlineOutageFillsDisk
+        expr: >
+          strandline_log_dir_outage_tolerance_seconds < 900
+          and on (instance) sum by (instance) (rate(strandline_remote_failed_steps_total[2m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tiered storage fails on {{ $labels.instance }}, and {{ $labels.dir }} rejects writes in {{ $value | humanizeDuration }}."
+          runbook: A disk would not last through an outage
+      - alert: StrandlineOutageToleranceUnknown
+        # Only NaN differs from itself.
+        expr: strandline_log_dir_outage_tolerance_seconds != strandline_log_dir_outage_tolerance_seconds
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot tell how long {{ $labels.dir }} can last through an outage of the object store."
+          runbook: A disk would not last through an outage
       - alert: StrandlineBucketErrors
         expr: >
           sum by (op) (rate(strandline_remote_requests_total{result="error"}[5m]))

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures::future::try_join_all;
+use object_store::ObjectStoreExt;
 use strandline_metadata::ClusterImage;
 use strandline_types::{
     Contents, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata, TopicIdPartition,
 };
 use thiserror::Error;
 
+use crate::marker::{MarkerError, read_marker};
 use crate::read::cache::{ChunkCache, FetchError};
-use crate::store::objects::HeadError;
-use crate::store::{ObjectError, RangeStream, RemoteStore};
+use crate::store::objects::{HeadError, LocateError};
+use crate::store::{ObjectError, RangeStream, RemoteStore, is_transient};
 use crate::{combine_crc32c, crc32c};
 
 #[derive(Debug, Error)]
@@ -29,6 +31,74 @@ pub enum ObjectFault {
         size: u64,
         end: u64,
     },
+}
+
+impl ObjectFault {
+    /// Whether the store has only failed to respond, which says nothing about the object.
+    #[doc(hidden)]
+    pub fn is_outage(&self) -> bool {
+        match self {
+            Self::Fetch(error) => matches!(error, FetchError::Store { .. }),
+            Self::Object(error) => !error.is_loss(),
+            Self::Unreadable(HeadError::Store(_, error)) => is_transient(error),
+            Self::Unreadable(HeadError::Locate(error)) => {
+                matches!(error, LocateError::PrefixNotFound(_))
+            }
+            Self::Truncated { .. } => false,
+        }
+    }
+}
+
+/// The reason why a store serves no reads.
+#[doc(hidden)]
+#[derive(Debug, Error)]
+pub enum ReadFault {
+    #[error(transparent)]
+    Locate(#[from] LocateError),
+    #[error(transparent)]
+    Object(ObjectError),
+    #[error(transparent)]
+    Marker(#[from] MarkerError),
+    #[error("the bucket or its marker is missing")]
+    NoMarker,
+}
+
+/// Tests whether the store with this id serves reads. The test reads from a segment, because a policy
+/// or an encryption key may apply only to those. Without a segment, the test reads the marker.
+#[doc(hidden)]
+pub async fn read_one_byte(
+    store: &RemoteStore,
+    id: Option<&str>,
+    image: &ClusterImage,
+) -> Result<(), ReadFault> {
+    store.require_prefix()?;
+    if let Some(object) = newest_object(image, id) {
+        let path = store.keys.object(&object.key);
+        match store.reads.get_range(&path, 0..1).await {
+            Ok(_) => return Ok(()),
+            // One missing object is the scrub's subject.
+            Err(object_store::Error::NotFound { .. }) => {}
+            Err(error) => return Err(ReadFault::Object(ObjectError::of(&object, &error))),
+        }
+    }
+    let has_marker = store.is_owned() && !store.url().starts_with("memory:");
+    match read_marker(store).await? {
+        None if has_marker => Err(ReadFault::NoMarker),
+        _ => Ok(()),
+    }
+}
+
+/// The newest object of some partition in a store. Retention is least likely to delete that one meanwhile.
+fn newest_object(image: &ClusterImage, store_id: Option<&str>) -> Option<ObjectName> {
+    let logs = image.remote_logs();
+    let mut live = logs.filter(|(partition, _)| image.partition(**partition).is_some());
+    live.find_map(|(_, log)| {
+        log.readable().rev().find_map(|entry| {
+            let (extent, kind) = entry.extents().next()?;
+            (extent.length > 0 && extent.store.as_deref() == store_id)
+                .then(|| entry.object_of(extent, kind))
+        })
+    })
 }
 
 /// Checks the objects that hold these offsets, before the local copy is evicted. The metadata do not say which

@@ -7,8 +7,8 @@ use strandline_cluster::balancing::ReportRequest;
 use strandline_coordinator_runtime::share::ShareRequest;
 use strandline_coordinator_runtime::transactions::StatusRequest;
 use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
-use strandline_remote::RecoveryRequest;
 use strandline_remote::relay::ReadSection;
+use strandline_remote::{RecoveryRequest, StoreReportRequest};
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
 use strandline_replica::{KnownProducers, SlowReplicas};
 
@@ -33,6 +33,12 @@ impl PeerServer for Services {
                 }
                 ReportRequest::KIND => {
                     serve(body, |r: ReportRequest| r.serve(&self.balancer)).await
+                }
+                StoreReportRequest::KIND => {
+                    serve(body, |r: StoreReportRequest| {
+                        r.serve(&self.node, &self.partitions, self.tier.as_ref())
+                    })
+                    .await
                 }
                 ConsoleRequest::KIND => {
                     serve(body, |r: ConsoleRequest| handler.serve_console(r)).await

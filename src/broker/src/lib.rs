@@ -45,7 +45,11 @@ pub mod operations {
         VoterStatus,
     };
     #[doc(hidden)]
-    pub use strandline_cluster::balancing::{ClusterPools, ClusterReport, FullPool};
+    pub use strandline_cluster::balancing::{
+        ClusterPools, ClusterReport, ClusterStores, FullPool, StoreFault, StoreStatus,
+    };
+    #[doc(hidden)]
+    pub use strandline_remote::OutageTolerance;
     pub use strandline_remote::ScrubCoverage;
 }
 

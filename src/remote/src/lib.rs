@@ -6,6 +6,7 @@
 //! | `upload` | runs each partition's state machine: uploads, bundles, retention, a takeover |
 //! | `read` | connects the remote read path to the broker, and names the file of each step |
 //! | `eviction` | frees a filling log directory |
+//! | `store_report`, `outage_tolerance` | tell whether the stores work, and how long an outage each disk can last |
 //! | `compaction` | compacts and merges remote segments |
 //! | `garbage_collection` | deletes the objects that the quorum has released |
 //! | `hung_disk` | ends the work on a log directory that hangs |
@@ -33,6 +34,7 @@ mod hung_disk;
 mod layout;
 mod opening;
 mod orphans;
+mod outage_tolerance;
 mod ownership;
 mod prefix_keeper;
 mod read;
@@ -41,6 +43,7 @@ pub mod relay;
 mod relay_stats;
 mod released;
 pub mod status;
+mod store_report;
 mod switched_off;
 mod tier;
 mod upload;
@@ -67,10 +70,14 @@ pub use garbage_collection::GarbageCollection;
 pub use layout::PartitionLayout;
 pub use opening::{OpenTierError, open_tier};
 pub use orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
+#[doc(hidden)]
+pub use outage_tolerance::OutageTolerance;
 pub use ownership::cluster_of;
 pub use read::cache_reserve::CacheReserve;
 pub use read::state::RemoteStateReader;
 pub use reconciler::{Reconciler, take_over_partitions};
+#[doc(hidden)]
+pub use store_report::{StoreCheck, StoreReport, StoreReportRequest};
 pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;

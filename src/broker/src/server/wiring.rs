@@ -333,7 +333,7 @@ impl Components {
                 self.cleaner.clone(),
                 tier.clone(),
             );
-            let manager = Arc::new(manager);
+            let manager = Arc::new(manager.with_peers(broker.connections.clone()));
             tasks.spawn(RemoteLogManager::TASK, |stop| manager.clone().run(stop));
             tasks.spawn("restore-fence", |stop| recovery.clone().run(stop));
             if let Some(relay) = &broker.relay {

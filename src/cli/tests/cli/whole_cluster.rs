@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strandline_tests::{SharedTier, TestCluster};
+use strandline_tests::{Fault, S3Server, SharedTier, TestBroker, TestCluster};
 
 use crate::node::{Node, eventually};
 
@@ -139,5 +139,43 @@ async fn a_repair_does_not_call_a_lost_restore_point_repaired() {
     );
     let output = tier_command("scrub").unwrap();
     assert!(output.contains("0 faulty, 0 repaired."), "{output}");
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_status_shows_a_failing_store_in_its_text_and_its_exit_status() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[]).await;
+    let http = format!("--http={}", broker.http_address());
+    let status = || {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_strandline"));
+        let output = command.args(["cluster", "status", &http]).output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+        )
+    };
+    let healthy = || Some(status()).filter(|(code, _)| *code == Some(0));
+    let store = format!("s3://cold/prefix ({})", s3.endpoint());
+    let (_, text) = eventually("the cluster is healthy", healthy);
+    assert!(
+        text.contains(&format!("{store} works on broker(s) 1\n")),
+        "{text}"
+    );
+    assert!(
+        text.contains("the time that each disk can last:\n  broker 1, "),
+        "{text}"
+    );
+
+    s3.inject("GET", "", u32::MAX, Fault::Forbidden);
+    let (code, text) = status();
+    // Nothing is uploaded, so no client's request fails.
+    assert_eq!(code, Some(3), "{text}");
+    assert!(
+        text.contains(&format!("{store} fails on broker(s) 1\n")),
+        "{text}"
+    );
+    s3.heal();
+    eventually("the cluster is healthy again", healthy);
     broker.stop().await;
 }

@@ -10,6 +10,7 @@
 //! | `report` | the sizes and the upload lag that each broker reports |
 //! | `status`, `tier_status` | the whole cluster's status |
 //! | `full_pools` | the pools that are full, and their largest users |
+//! | `stores` | the object stores that fail, and the outage that each disk can last |
 //! | `stop_check` | whether a node can stop now |
 //! | `voters` | whether the quorum can lose a voter |
 
@@ -21,6 +22,7 @@ mod requests;
 mod schedule;
 mod status;
 mod stop_check;
+mod stores;
 mod tier_status;
 mod voters;
 
@@ -42,6 +44,8 @@ pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share}
 pub use status::ClusterReport;
 pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};
 pub use stop_check::{StopRule, StopVerdict};
+#[doc(hidden)]
+pub use stores::{ClusterStores, StoreFault, StoreStatus};
 pub use tier_status::ClusterTierStatus;
 
 /// Every broker has one, and serves operators' requests with it.

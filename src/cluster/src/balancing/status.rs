@@ -8,11 +8,12 @@ use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::recovery::PointState;
 use strandline_metadata::{BrokerImage, ClusterImage};
 use strandline_quorum::QuorumDescription;
-use strandline_remote::recovery_warning;
+use strandline_remote::{StoreReportRequest, recovery_warning};
 use strandline_types::BrokerId;
 
 use super::report::Reports;
-use super::{Balancer, ClusterPools, Operations, voters};
+use super::stores::{StoreReports, is_unsupported};
+use super::{Balancer, ClusterPools, ClusterStores, Operations, voters};
 use crate::membership::min_isr_of;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.
@@ -29,9 +30,11 @@ pub struct ClusterReport {
     pub status: ClusterStatus,
     /// `None` from a broker of release 0.1.3 or older.
     pub pools: Option<ClusterPools>,
+    /// `None` from a broker of an older release.
+    pub stores: Option<ClusterStores>,
 }
 
-/// The response of `/cluster/status`, without its `pools`.
+/// The response of `/cluster/status`, without its `pools` and `stores`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     pub cluster_id: Option<String>,
@@ -99,7 +102,12 @@ impl Balancer {
     #[doc(hidden)]
     pub async fn cluster_report(&self) -> ClusterReport {
         let image = self.node.quorum.image();
-        let (quorum, reports) = tokio::join!(self.node.quorum.describe(), self.reports(&image));
+        let request = StoreReportRequest::WITH_CHECKS;
+        let (quorum, reports, store_reports) = tokio::join!(
+            self.node.quorum.describe(),
+            self.reports(&image),
+            request.send_to_all(&self.connections, &image)
+        );
         let mut status = ClusterStatus {
             cluster_id: image.cluster_id.clone(),
             operations: Operations::of(&image, quorum.as_ref()),
@@ -117,6 +125,11 @@ impl Balancer {
         status.add_hung_controllers(&self.node.quorum.hung_controllers(), &reports);
         status.add_brokers(&image, &reports);
         status.add_partitions(&image, &self.node.config());
+        let stores = ClusterStores::of(&image, &store_reports);
+        for (health, problem) in stores.problems(&image) {
+            status.note(health, problem);
+        }
+        status.add_unchecked_stores(&reports, &store_reports);
         let state = &image.recovery().state;
         if state.scrub.faults > 0 {
             status.note(
@@ -154,6 +167,7 @@ impl Balancer {
         ClusterReport {
             status,
             pools: Some(ClusterPools::of(&image, &reports)),
+            stores: Some(stores),
         }
     }
 }
@@ -254,6 +268,19 @@ impl ClusterStatus {
         if self.copy_lag_ms > MAX_COPY_LAG_MS {
             let problem = format!("uploads are {} s behind", self.copy_lag_ms / 1000);
             self.note(ClusterHealth::Degraded, problem);
+        }
+    }
+
+    /// A broker without any report has its problem already. An upgrade must not look like a fault.
+    fn add_unchecked_stores(&mut self, reports: &Reports, store_reports: &StoreReports) {
+        for (id, report) in store_reports {
+            if let Err(error) = report
+                && !is_unsupported(error)
+                && reports.get(id).is_some_and(Result::is_ok)
+            {
+                let problem = format!("broker {id} sent no report on its stores: {error}");
+                self.note(ClusterHealth::Degraded, problem);
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::runtime::stop;
 use strandline_node::tasks::{Incomplete, on_own_thread};
 use strandline_node::telemetry::log_limit::LogLimit;
+use strandline_replica::BrokerConnections;
 use strandline_replica::cleaner::LogCleaner;
 use strandline_replica::partition::{Partition, PartitionManager};
 use strandline_replica::retention::retention_is_due;
@@ -46,6 +47,8 @@ pub struct RemoteLogManager {
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) cleaner: Arc<LogCleaner>,
     pub(crate) tier: Arc<Tier>,
+    /// Without these, nothing is evicted during an outage of the store.
+    pub(crate) peers: Option<Arc<BrokerConnections>>,
     pub(crate) bundles: BundleQueue,
     pub(crate) rewriting: Rewriting,
     state: Mutex<State>,
@@ -89,9 +92,16 @@ impl RemoteLogManager {
             partitions,
             cleaner,
             tier,
+            peers: None,
             state: Mutex::default(),
             wake: Arc::new(Notify::new()),
         }
+    }
+
+    #[doc(hidden)]
+    pub fn with_peers(mut self, peers: Arc<BrokerConnections>) -> Self {
+        self.peers = Some(peers);
+        self
     }
 
     /// Works until `stop`, and then aborts the uploads in flight, in the store too.

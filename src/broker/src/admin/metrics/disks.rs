@@ -6,6 +6,7 @@ use std::sync::Arc;
 use prometheus::proto::MetricType;
 use strandline_log::DiskSpace;
 use strandline_quorum::Quorum;
+use strandline_remote::Tier;
 use strandline_replica::partition::Partition;
 
 use super::page::Page;
@@ -91,4 +92,25 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     for (topic, bytes) in local {
         family.sample(&[("topic", topic)], bytes);
     }
+    if let Some(tier) = &broker.tier {
+        render_outages(page, broker, tier);
+    }
+}
+
+fn render_outages(page: &mut Page, broker: &Services, tier: &Tier) {
+    let name = "strandline_log_dir_outage_tolerance_seconds";
+    let help = "How long an outage of the object store a log directory can last at its write rate. Infinite while the logs would not grow, and NaN while the time is unknown.";
+    let family = page.gauge(name, help);
+    for disk in tier.outage_tolerances(&broker.node, &broker.partitions) {
+        let seconds = match disk.seconds {
+            Some(seconds) => seconds as f64,
+            None if disk.is_unlimited => f64::INFINITY,
+            None => f64::NAN,
+        };
+        family.sample(&[("dir", &disk.directory)], seconds);
+    }
+    let name = "strandline_log_evicted_unconfirmed_bytes_total";
+    let help = "Bytes of uploaded segments that were evicted during an outage, without the object store's confirmation.";
+    page.counter(name, help)
+        .set(tier.eviction.unconfirmed_bytes());
 }

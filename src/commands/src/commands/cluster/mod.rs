@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 #[derive(clap::Subcommand)]
 pub enum ClusterCommand {
-    /// Brokers, quorum, partitions, upload lag and restore point age. Exits with 0 if the cluster is healthy, 3 if it is
+    /// Brokers, quorum, partitions, object stores, upload lag and restore point age. Exits with 0 if the cluster is healthy, 3 if it is
     /// degraded, and 4 if some requests of clients fail.
     Status(status::Status),
     /// Exits with 0 if the quorum and the partitions stay available without this node, and otherwise with 3 and the obstacles.

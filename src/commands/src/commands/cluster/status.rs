@@ -4,11 +4,13 @@ use std::process::ExitCode;
 
 use indicatif::HumanBytes;
 use strandline_broker::operations::{
-    ClusterHealth, ClusterPools, ClusterReport, ClusterStatus, QuorumStatus,
+    ClusterHealth, ClusterPools, ClusterReport, ClusterStatus, ClusterStores, OutageTolerance,
+    QuorumStatus,
 };
 
 use super::{balance, decommission};
 use crate::commands::print;
+use crate::commands::tier_status::duration;
 use crate::http_get::Pages;
 
 #[derive(clap::Args)]
@@ -39,6 +41,7 @@ pub async fn run(arguments: Status) -> Result<ExitCode, String> {
         print_brokers(status);
         print_summary(status);
         print_pools(report.pools.as_ref());
+        print_stores(report.stores.as_ref());
         print_operations(status);
     })?;
     Ok(ExitCode::from(exit_status))
@@ -96,12 +99,63 @@ fn print_pools(pools: Option<&ClusterPools>) {
     if pools.unreported.is_empty() {
         println!("pools          {count} full");
     } else {
-        let ids: Vec<_> = pools.unreported.iter().map(i32::to_string).collect();
-        let ids = ids.join(", ");
+        let ids = list(pools.unreported.iter().copied());
         println!("pools          {count} known to be full; unknown for broker(s) {ids}");
     }
     for pool in &pools.full {
         println!("  {pool}");
+    }
+}
+
+fn list(ids: impl Iterator<Item = i32>) -> String {
+    ids.map(|id| id.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+fn print_stores(stores: Option<&ClusterStores>) {
+    let Some(stores) = stores else {
+        println!("store          unknown: the broker that responded runs an older release");
+        return;
+    };
+    for status in &stores.checked {
+        let working = list(status.working.iter().copied());
+        let failing = list(status.failing.iter().map(|fault| fault.broker));
+        let states = [("fails", failing), ("works", working)].into_iter();
+        let states: Vec<_> = states
+            .filter(|(_, ids)| !ids.is_empty())
+            .map(|(state, ids)| format!("{state} on broker(s) {ids}"))
+            .collect();
+        println!("store          {} {}", status.store, states.join("; "));
+    }
+    if stores.checked.is_empty() {
+        return;
+    }
+    if !stores.unreported.is_empty() {
+        let ids = list(stores.unreported.iter().copied());
+        println!("store          unknown for broker(s) {ids}");
+    }
+    println!("store outage   the time that each disk can last:");
+    for disk in &stores.disks {
+        let time = tolerance(disk);
+        println!("  broker {}, {}: {time}", disk.broker, disk.directory);
+    }
+}
+
+fn tolerance(disk: &OutageTolerance) -> String {
+    let time = match (disk.seconds, disk.write_bytes_per_second) {
+        _ if disk.free_bytes == Some(0) => "none, because the disk is full".to_owned(),
+        (Some(seconds), Some(rate)) => {
+            let ms = i64::try_from(seconds)
+                .unwrap_or(i64::MAX)
+                .saturating_mul(1000);
+            format!("{} at {}/s", duration(ms), HumanBytes(rate))
+        }
+        _ if disk.is_unlimited => "unlimited while no tiered topic is written".to_owned(),
+        _ => "unknown".to_owned(),
+    };
+    match (&disk.obstacle, disk.evictable_bytes) {
+        (Some(obstacle), _) => format!("{time}; no eviction: {obstacle}"),
+        (None, Some(bytes)) => format!("{time}; {} can be evicted", HumanBytes(bytes)),
+        (None, None) => time,
     }
 }
 
