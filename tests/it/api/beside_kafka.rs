@@ -328,3 +328,20 @@ async fn the_cluster_answers_with_kafkas_codes() {
     assert_eq!((answer.error_code, answer.error_message), (0, None));
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_broker_limits_the_partitions_of_describe_topic_partitions() {
+    let mut broker = TestBroker::start(&[("max.request.partition.size.limit", "3")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 5, &[]).await.unwrap();
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    for (asked, expected) in [(2, 2), (2000, 3)] {
+        let request =
+            m::DescribeTopicPartitionsRequest::default().with_response_partition_limit(asked);
+        let response = connection.call(ApiKey::DescribeTopicPartitions, 0, &request);
+        let response: m::DescribeTopicPartitionsResponse = response.await.unwrap();
+        assert_eq!(response.topics[0].partitions.len(), expected as usize);
+        assert_eq!(response.next_cursor.unwrap().partition_index, expected);
+    }
+    broker.stop().await;
+}
