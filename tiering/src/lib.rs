@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`machine`], [`planner`] | decide a partition's uploads, retention, eviction and takeover |
 //! | [`lineage`], [`reconciliation`] | compare a log with its remote segments by leader epoch |
+//! | `bootstrap` | chooses the uploaded segments that a new replica skips |
 //! | [`upload`], `remote_copies` | upload a segment, and check its objects before an eviction |
 //! | `read` | the remote read path: [`streams`], [`reader`], [`cache`], [`governor`] |
 //! | [`compaction`], [`merge`] | decide which remote segments are rewritten |
@@ -27,6 +28,8 @@
 
 mod address;
 mod backup;
+#[doc(hidden)]
+pub mod bootstrap;
 pub mod bundle;
 mod chunk_checksums;
 pub mod collector;

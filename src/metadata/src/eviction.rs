@@ -1,7 +1,7 @@
 //! The decisions that free local disks before the local retention does (ADR 74).
 //!
-//! A replica commits an eviction before it deletes a segment. The controller therefore knows which
-//! records a disabling of tiered storage would drop against the topic's settings.
+//! A replica commits an eviction before it deletes or skips a segment. The controller therefore knows
+//! which records a disabling of tiered storage would drop against the topic's settings.
 
 use minicbor::{Decode, Encode};
 use strandline_types::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition};
@@ -144,7 +144,7 @@ pub(crate) fn check_disabling(
     };
     Err(Refusal::InvalidConfig(format!(
         "Disabling remote storage would delete records within the local retention: {} partition(s) have evicted records \
-         from full disks or have restored them only in the bucket, such as {}-{} below offset {}. To keep them, set `remote.log.copy.disable=true` instead. To delete \
+         from full disks, or have a restored or new replica that left them in the bucket, such as {}-{} below offset {}. To keep them, set `remote.log.copy.disable=true` instead. To delete \
          them, add `local.retention.bytes=0` to this change.",
         affected.count() + 1,
         topic.name,

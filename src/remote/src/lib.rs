@@ -7,6 +7,7 @@
 //! | `read` | connects the remote read path to the broker, and names the file of each step |
 //! | `eviction` | frees a filling log directory |
 //! | `store_report`, `outage_tolerance` | tell whether the stores work, and how long an outage each disk can last |
+//! | `bootstrap` | lets a new replica start after the uploaded segments |
 //! | `compaction` | compacts and merges remote segments |
 //! | `garbage_collection` | deletes the objects that the quorum has released |
 //! | `hung_disk` | ends the work on a log directory that hangs |
@@ -26,6 +27,7 @@
 //! This crate is internal to the server. Programs use what `strandline-broker` exports.
 
 mod backup;
+mod bootstrap;
 mod compaction;
 mod error;
 mod eviction;
@@ -64,6 +66,8 @@ pub use backup::scrub::schedule::ScrubCoverage;
 pub use backup::scrub::segment_repair::SegmentRepairer;
 pub use backup::scrub::verify::PartitionVerification;
 pub use backup::scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
+#[doc(hidden)]
+pub use bootstrap::ReplicaBootstrap;
 pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
 pub use garbage_collection::GarbageCollection;

@@ -38,6 +38,8 @@ pub use leadership_check::{Freshness, LeaderClaim, LeadershipCheck};
 #[doc(hidden)]
 pub use log_dir_monitor::{LogDirMonitor, SlowReplicas};
 pub use released::monitor_log_dirs;
+#[doc(hidden)]
+pub use remote_log::Skipped;
 pub use remote_log::{RemoteState, RemoteStateError, RemoteStates, last_copied_offset, local_log};
 
 use strandline_node::Node;

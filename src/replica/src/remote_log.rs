@@ -3,11 +3,14 @@
 use futures::future::BoxFuture;
 use strandline_log::{LogView, ProducerState};
 use strandline_metadata::RemoteLogImage;
+use strandline_tiering::bootstrap::LeaderLog;
 use strandline_tiering::cache::FetchError;
 use strandline_tiering::lineage::{LocalLog, agreed_end_offset};
 use strandline_types::{EpochStart, Offset, RemoteLogSegmentId};
 use thiserror::Error;
 use tokio::task::JoinError;
+
+use crate::partition::Partition;
 
 /// Leader epochs and producers as of an offset.
 pub type RemoteState = (Vec<EpochStart>, ProducerState);
@@ -26,6 +29,16 @@ pub enum RemoteStateError {
     Task(#[from] JoinError),
 }
 
+/// The uploaded segments that a new replica does not copy from its leader (KIP-1023).
+#[doc(hidden)]
+pub enum Skipped {
+    /// The store has confirmed the records below the offset, and their eviction is committed.
+    To(Offset, RemoteState),
+    Nothing,
+    /// The metadata have changed meanwhile, or the controller is down. The replica asks again.
+    Undecided,
+}
+
 /// Reads the state with which a log begins behind its remote segments.
 pub trait RemoteStates: Send + Sync {
     fn state_at<'a>(
@@ -33,6 +46,16 @@ pub trait RemoteStates: Send + Sync {
         log: &'a RemoteLogImage,
         offset: Offset,
     ) -> BoxFuture<'a, Result<RemoteState, RemoteStateError>>;
+
+    /// Changes no log, and so is cancel safe.
+    #[doc(hidden)]
+    fn skip_uploaded<'a>(
+        &'a self,
+        _partition: &'a Partition,
+        _leader: LeaderLog,
+    ) -> BoxFuture<'a, Skipped> {
+        Box::pin(std::future::ready(Skipped::Nothing))
+    }
 }
 
 pub fn local_log(view: &LogView) -> LocalLog<'_> {

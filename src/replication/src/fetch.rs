@@ -3,7 +3,9 @@
 //! 1. The follower fetches from its [`FetchPosition`].
 //! 2. The leader compares that position with its log: [`check_fetch`].
 //! 3. If the position does not fit, the follower finds the [`Mismatch`].
-//! 4. The follower truncates its log, or starts it again: [`plan_truncation`].
+//! 4. The follower truncates its log, or starts it again: [`plan_truncation`], [`Restart`].
+//!
+//! An empty follower whose next records are uploaded sends a [`FetchPosition::probe`] first.
 //!
 //! `epoch_end` is always a log's last epoch up to the given one, with the offset at which it ends.
 
@@ -18,6 +20,14 @@ pub struct LogRange {
     /// Earlier records are only in remote segments.
     pub local_log_start_offset: Offset,
     pub log_end_offset: Offset,
+}
+
+impl LogRange {
+    /// Whether the log has no local record, and remote segments have its next ones (KIP-1023).
+    pub fn may_skip(&self, remote_end_offset: impl FnOnce() -> Option<Offset>) -> bool {
+        self.local_log_start_offset >= self.log_end_offset
+            && remote_end_offset().is_some_and(|end| end > self.log_end_offset)
+    }
 }
 
 /// A follower's fetch offset, with the other fields of its partition in a fetch request.
@@ -45,7 +55,23 @@ impl FetchPosition {
             log_start: log.log_start_offset,
         })
     }
+
+    /// A position that is out of range on every leader. The response has no records, and tells the
+    /// leader's log start offset as soon as the leader serves. The leader does not count the fetch.
+    pub fn probe(self) -> Self {
+        Self {
+            offset: PROBE_OFFSET,
+            last_epoch: None,
+            ..self
+        }
+    }
+
+    pub fn is_probe(&self) -> bool {
+        self.offset == PROBE_OFFSET
+    }
 }
+
+const PROBE_OFFSET: Offset = -1;
 
 /// The place of a fetch offset in the log that serves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +135,34 @@ impl Mismatch {
     }
 }
 
+/// The reason why a follower looks for an offset at which its log starts again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// The log has no local record, and ends at this offset. The follower has sent a probe.
+    Empty(Offset),
+    /// Nothing of the log continues in the leader's.
+    Mismatch,
+    /// The leader has compacted away the marker of a transaction that is open in this log.
+    MissingMarker,
+}
+
+impl Restart {
+    /// Whether the log may start after the uploaded segments. Their producer snapshot may have the
+    /// transaction whose marker is missing.
+    pub fn may_skip(self) -> bool {
+        self != Self::MissingMarker
+    }
+
+    /// Whether the log starts again at `offset`. An empty log never moves back, because its replica
+    /// may be electable.
+    pub fn moves_to(self, offset: Offset) -> bool {
+        match self {
+            Self::Empty(end_offset) => offset > end_offset,
+            Self::Mismatch | Self::MissingMarker => true,
+        }
+    }
+}
+
 /// The leader's word on where two logs diverge.
 #[derive(Clone, Copy, Debug)]
 pub enum TruncationPoint {
@@ -132,7 +186,7 @@ pub struct TruncatingFollower {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Truncation {
     To(Offset),
-    /// The log starts again where the leader's local log does.
+    /// The log starts again, as for [`Restart::Mismatch`].
     Fully,
 }
 

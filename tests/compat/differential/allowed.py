@@ -58,6 +58,8 @@ def configs(d):
         return "a setting of the run"
     if names & {"flush.messages", "log.flush.interval.messages"} and field in ("Value", "ConfigSource"):
         return "`log.flush.interval.messages`"
+    if names & {"follower.fetch.last.tiered.offset.enable"} and field == "Value":
+        return "`follower.fetch.last.tiered.offset.enable`"
     if names & {"min.insync.replicas"} and (field in ("ConfigSource", "Synonyms") or d.ours == "<absent>"):
         return "Kafka 4.3 writes it into the configuration of new clusters"
     if kind == BROKER and names & OF_ANOTHER_UNIT and field in ("Value", "Synonyms"):

@@ -17,6 +17,7 @@ mod hung_uploads;
 mod job;
 mod lanes;
 mod long_requests;
+mod new_replicas;
 mod producer_ids;
 mod request_memory;
 mod response_memory;

@@ -10,7 +10,7 @@ pub(crate) mod containers;
 pub(crate) mod cost;
 pub(crate) mod disk_cache;
 mod eviction;
-mod follower_bootstrap;
+pub(crate) mod follower_bootstrap;
 pub(crate) mod leader_epochs;
 pub(crate) mod manifest_pages;
 pub(crate) mod object_store_faults;

@@ -51,7 +51,7 @@ use strandline_remote::SegmentRepairer;
 use strandline_remote::relay::Relay;
 use strandline_remote::{
     BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
-    RemoteCompaction, RemoteLogManager, RemoteStateReader, RestorePoints, RestoreProgress,
+    RemoteCompaction, RemoteLogManager, ReplicaBootstrap, RestorePoints, RestoreProgress,
     SegmentMerging, TailRestorer, Tier, UsageHistory, take_over_partitions,
 };
 
@@ -130,9 +130,9 @@ impl Components {
             partitions: partitions.clone(),
             connections: connections.clone(),
             cleaner: cleaner.clone(),
-            remote: tier
-                .clone()
-                .map(|tier| Box::new(RemoteStateReader(tier)) as Box<dyn RemoteStates>),
+            remote: tier.clone().map(|tier| {
+                Box::new(ReplicaBootstrap::new(node.clone(), tier)) as Box<dyn RemoteStates>
+            }),
             throttle: Throttle::default(),
             balance_throttle: Throttle::default(),
         };

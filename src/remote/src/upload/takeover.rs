@@ -9,7 +9,6 @@ use futures::future::BoxFuture;
 use strandline_log::LogError;
 use strandline_metadata::Eviction;
 use strandline_metadata::controller::{Refusal, RemoteLogCut, TierAction, tier_command};
-use strandline_metadata::features::{LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::PendingTail;
 use strandline_net::Backoff;
 use strandline_node::Node;
@@ -17,11 +16,10 @@ use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::SubmitError;
 use strandline_replica::partition::{OwnedPartition, Partition, PartitionManager};
 use strandline_replica::{RemoteState, RemoteStateError};
+use strandline_tiering::bootstrap::eviction_below;
 use strandline_tiering::machine::Takeover;
 use strandline_types::sync::Mutex;
-use strandline_types::{
-    BrokerId, LeaderEpoch, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
-};
+use strandline_types::{BrokerId, LeaderEpoch, Offset, RemoteLogSegmentId, TopicIdPartition};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -64,22 +62,9 @@ impl Takeovers {
         offset: Offset,
     ) -> Result<(), RemoteLogError> {
         let quorum = &self.node.quorum;
-        let image = quorum.image();
-        let remote = image.remote_log(partition);
-        let entries = remote.into_iter().flat_map(|log| log.readable());
-        let newest_record_ms = entries
-            .filter(|entry| entry.base_offset < offset)
-            .map(RemoteLogSegmentMetadata::newest_record_ms)
-            .max();
-        let Some((mut request, newest_record_ms)) = image
-            .eviction(partition)
-            .filter(|_| image.feature_level(STRANDLINE_VERSION) >= LEVEL_4)
-            .zip(newest_record_ms)
-        else {
+        let Some(request) = eviction_below(&quorum.image(), partition, offset) else {
             return Ok(());
         };
-        request.end_offset = offset;
-        request.newest_record_ms = newest_record_ms;
         let (_turn, all) = self.evictions.add(request).await;
         commit_evictions(&self.node, &all).await?;
         let state = quorum.image().eviction(partition);

@@ -31,6 +31,8 @@ pub(super) enum FollowError {
         epoch: LeaderEpoch,
         leader_epoch: LeaderEpoch,
     },
+    #[error("the start of the log is not decided yet")]
+    StartUndecided,
     #[error(transparent)]
     RemoteState(#[from] RemoteStateError),
     #[error(transparent)]

@@ -143,6 +143,7 @@ impl ReplicaFetchers {
                     receiver,
                     followed: HashMap::new(),
                     backoff: HashMap::new(),
+                    resynchronised: HashMap::new(),
                     session: Session::default(),
                     tasks: PartitionTasks::default(),
                     resynchroniser: Arc::new(Resynchroniser::new(parts.clone(), leader)),

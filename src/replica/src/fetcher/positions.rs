@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use strandline_node::limits::throttle::Throttle;
 use strandline_replication::durable_end;
 use strandline_replication::fetch::FetchPosition;
-use strandline_types::{BrokerId, TopicIdPartition};
+use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 
 use super::FetcherParts;
+use super::bootstrap::skippable_end;
 use super::round::{BACKOFF, Fetcher};
 use super::session::SessionUpdate;
 use super::tasks::PartitionTasks;
@@ -68,7 +69,8 @@ impl Fetcher {
                 }
                 continue;
             }
-            match position(partition, self.leader) {
+            let resynchronised = self.resynchronised.get(&id).copied();
+            match position(&self.parts, partition, self.leader, resynchronised) {
                 Some(position) if session.sent.get(&id) != Some(&position) => {
                     update.positions.push((id, position));
                 }
@@ -155,12 +157,22 @@ pub(super) fn throttle_of<'a>(
 }
 
 /// The replica's position. `None` while its end is not yet on disk, or another broker leads.
-fn position(partition: &Partition, leader: BrokerId) -> Option<FetchPosition> {
+/// `resynchronised` is the leader epoch in which the replica has chosen its start.
+fn position(
+    parts: &FetcherParts,
+    partition: &Partition,
+    leader: BrokerId,
+    resynchronised: Option<LeaderEpoch>,
+) -> Option<FetchPosition> {
     let role = partition.role();
     let view = partition.view();
     let flush_messages = partition.config().flush_messages;
     let durable_end = durable_end(flush_messages, view.flushed_offset, view.log_end_offset);
     let epoch_of = |offset| view.epochs.epoch_of(offset);
-    FetchPosition::of(role.leader_epoch, log_range(&view), durable_end, epoch_of)
-        .filter(|_| role.leader == Some(leader))
+    let log = log_range(&view);
+    let position = FetchPosition::of(role.leader_epoch, log, durable_end, epoch_of)
+        .filter(|_| role.leader == Some(leader))?;
+    let probes = resynchronised != Some(role.leader_epoch)
+        && log.may_skip(|| skippable_end(parts, partition, role.leader_epoch));
+    Some(if probes { position.probe() } else { position })
 }

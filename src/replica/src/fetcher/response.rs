@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::Connection;
-use strandline_replication::fetch::{FetchTarget, Mismatch};
+use strandline_replication::fetch::{FetchTarget, Mismatch, Restart};
 use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use strandline_wire::ErrorCode;
 
@@ -53,13 +53,13 @@ impl Fetcher {
                     partition: partition.clone(),
                     leader_epoch: position.leader_epoch,
                 };
-                partitions.push((requested, data));
+                partitions.push((requested, position.is_probe(), data));
             }
         }
         let mut appends = Vec::new();
         let mut response_bytes = 0;
         let checks_end = tokio::time::Instant::now() + MAX_FLUSH_WAIT;
-        for (requested, mut data) in partitions {
+        for (requested, is_probe, mut data) in partitions {
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
             data.records = data
                 .records
@@ -86,8 +86,13 @@ impl Fetcher {
                 continue;
             }
             let log_end_offset = requested.partition.view().log_end_offset;
+            if is_probe {
+                let reason = Restart::Empty(log_end_offset);
+                self.resync(requested, Mismatch::Behind, reason, log_start);
+                continue;
+            }
             if let Some(mismatch) = Mismatch::of(target, log_end_offset, log_start) {
-                self.resync(requested, mismatch, log_start);
+                self.resync(requested, mismatch, Restart::Mismatch, log_start);
                 continue;
             }
             let deadline = checks_end.max(tokio::time::Instant::now() + MAX_DISK_WAIT);
@@ -125,12 +130,20 @@ impl Fetcher {
         self.append_all(appends, response_bytes).await;
     }
 
-    fn resync(&mut self, requested: RequestedPartition, mismatch: Mismatch, log_start: Offset) {
+    fn resync(
+        &mut self,
+        requested: RequestedPartition,
+        mismatch: Mismatch,
+        reason: Restart,
+        log_start: Offset,
+    ) {
+        self.resynchronised
+            .insert(requested.partition.id(), requested.leader_epoch);
         let resynchroniser = self.resynchroniser.clone();
         self.tasks
             .spawn(requested.partition.id(), |obsolete| async move {
                 let result = resynchroniser
-                    .run(&requested, mismatch, log_start, &obsolete)
+                    .run(&requested, mismatch, reason, log_start, &obsolete)
                     .await;
                 (requested, result)
             });
@@ -145,12 +158,23 @@ impl Fetcher {
         log_start: Offset,
     ) {
         tracing::warn!(partition = %requested.partition.topic_partition, first_offset, "the leader has compacted away a transaction that is open on this replica; the log is copied again");
-        self.resync(requested, Mismatch::Behind, log_start);
+        self.resync(
+            requested,
+            Mismatch::Behind,
+            Restart::MissingMarker,
+            log_start,
+        );
     }
 
     pub(super) fn note_outcome(&mut self, (requested, result): Outcome) {
+        if result.is_err() {
+            self.resynchronised.remove(&requested.partition.id());
+        }
         match result {
             Ok(()) => {}
+            Err(error @ FollowError::StartUndecided) => {
+                self.back_off(&requested, &error.to_string());
+            }
             // A change of the leader is not a failure, so it is not logged.
             Err(FollowError::Partition(error))
                 if error.code() == ErrorCode::NotLeaderOrFollower =>

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::{Decodable, Encodable};
-use strandline_replication::fetch::{Mismatch, TruncationPoint};
+use strandline_replication::fetch::{Mismatch, Restart, TruncationPoint};
 use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, Offset};
 use strandline_wire::ApiKey;
@@ -47,11 +47,12 @@ impl Resynchroniser {
         }
     }
 
-    /// `log_start` is the leader's log start offset.
+    /// `log_start` is the leader's log start offset. `reason` applies if no truncation is enough.
     pub async fn run(
         &self,
         requested: &RequestedPartition,
         mismatch: Mismatch,
+        reason: Restart,
         log_start: Offset,
         obsolete: &CancellationToken,
     ) -> Result<(), FollowError> {
@@ -72,11 +73,13 @@ impl Resynchroniser {
         {
             return Ok(());
         }
+        let finding = self.find_start(requested, reason, log_start);
         match obsolete
-            .run_until_cancelled(self.find_start(requested, log_start))
+            .run_until_cancelled(finding)
             .await
+            .unwrap_or(Ok(None))?
         {
-            Some(start) => start?.restart(requested, &self.parts.partitions).await,
+            Some(start) => start.restart(requested, &self.parts.partitions).await,
             None => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
 use strandline_client::{ClientError, Connection};
-use strandline_types::{BrokerId, TopicIdPartition};
+use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
 use strandline_wire::{ApiKey, ErrorCode};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +43,9 @@ pub(super) struct Fetcher {
     pub followed: HashMap<TopicIdPartition, Arc<Partition>>,
     /// The end of each partition's back-off.
     pub backoff: HashMap<TopicIdPartition, Instant>,
+    /// The leader epoch in which each partition has chosen its start. A log that is still empty sends
+    /// no second probe, or it would chase the uploads for ever.
+    pub resynchronised: HashMap<TopicIdPartition, LeaderEpoch>,
     pub session: Session,
     pub error_log: FollowErrorLog,
     pub comparisons: ProducerComparisons,
@@ -163,6 +166,7 @@ impl Fetcher {
             let known = self.followed.get(&id);
             if !known.is_some_and(|known| Arc::ptr_eq(known, partition)) {
                 self.tasks.cancel(id);
+                self.resynchronised.remove(&id);
                 self.followed.insert(id, partition.clone());
                 self.session.changed.insert(id);
             }
@@ -174,6 +178,7 @@ impl Fetcher {
                 let stays = stay.contains(id);
                 if !stays {
                     self.tasks.cancel(*id);
+                    self.resynchronised.remove(id);
                     changed.insert(*id);
                 }
                 stays
