@@ -10,10 +10,13 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 use strandline_metadata::controller::{
-    Answer, Command, ControllerContext, Decision, Registration, decide,
+    Answer, Command, ControllerContext, Decision, Registration, decide, decide_command,
 };
 use strandline_metadata::features::STRANDLINE_VERSION;
-use strandline_metadata::{ClusterImage, MetadataRecord, PartitionImage, RemoteLogImage};
+use strandline_metadata::{
+    ClusterImage, CommandExtension, ControllerCommand, MetadataRecord, PartitionImage,
+    RemoteLogImage,
+};
 use strandline_replication::AlterPartitionRequest;
 use strandline_replication::machine::ReplicaMachine;
 use strandline_tiering::collector::{Collector, Garbage, LINGER_MS};
@@ -24,6 +27,7 @@ use strandline_types::{
 };
 use uuid::Uuid;
 
+use super::bootstrap::PendingSkip;
 use super::bucket::Bucket;
 use super::disk::Disk;
 use super::effects::{Late, Pending};
@@ -66,6 +70,7 @@ pub struct Replica {
     pub replication: ReplicaMachine<()>,
     /// The leader's AlterPartition request, until the controller gets it.
     pub alter_partition: Option<AlterPartitionRequest>,
+    pub skip: Option<PendingSkip>,
 }
 
 impl Replica {
@@ -78,6 +83,7 @@ impl Replica {
             is_cleaning: false,
             replication: ReplicaMachine::new(broker_id(at), false, MonotonicMs::new(0)),
             alter_partition: None,
+            skip: None,
         }
     }
 }
@@ -150,7 +156,11 @@ impl Cluster {
         }
         cluster.flushes = scenario.is_clean || cluster.random.random();
         (0..3).for_each(|at| cluster.register(at));
-        cluster.set_level(if scenario.level == Level::Three { 3 } else { 2 });
+        cluster.set_level(match scenario.level {
+            Level::Three if scenario.skips_uploaded => 4,
+            Level::Three => 3,
+            _ => 2,
+        });
         for number in 0..scenario.partitions() {
             let record_bytes = cluster.replicas[number * 3].disk.record_bytes as i64;
             let partition = Partition {
@@ -210,6 +220,16 @@ impl Cluster {
         let decision = self.decide(command.into())?;
         self.apply(decision.records);
         Ok(decision.answer)
+    }
+
+    pub fn submit_extension(&mut self, command: CommandExtension) {
+        let command = ControllerCommand::Extension(command);
+        let decision = decide_command(&self.image, &CONTEXT, command).unwrap();
+        let image = Arc::make_mut(&mut self.image);
+        image.applied_index += u64::from(!decision.records.is_empty());
+        for record in decision.records {
+            image.apply_record(record);
+        }
     }
 
     pub fn set_level(&mut self, level: i16) {

@@ -3,6 +3,7 @@
 //! clones, the garbage collector and the controller. Disks, the bucket and the network are
 //! simulated: any action may fail, take effect after it has failed, or be cut off by a crash.
 
+mod bootstrap;
 mod bucket;
 mod clones;
 mod cluster;
@@ -34,6 +35,8 @@ pub enum Defect {
     SkipTakeover,
     /// Disabling releases one segment after the other, and a new leader infers its log start from those that remain.
     InferLogStart,
+    /// A new replica starts after the uploaded segments, and does not tell the controller.
+    SkipWithoutEviction,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +61,8 @@ pub struct Scenario {
     /// In an outage, requests wait for its end or for their deadline. Otherwise they fail at once.
     pub store_hangs: bool,
     pub loses_pages: bool,
+    /// Level 4, at which new replicas start after the uploaded segments. Needs [`Level::Three`].
+    pub skips_uploaded: bool,
 }
 
 impl Scenario {
@@ -75,6 +80,7 @@ impl Scenario {
             has_outages: false,
             store_hangs: false,
             loses_pages: false,
+            skips_uploaded: false,
         }
     }
 

@@ -36,9 +36,16 @@ impl Cluster {
             ("remote.log.delete.on.disable", "true"),
             ("cleanup.policy", policy),
         ];
+        // The controller then rejects each disabling that would drop an evicted record.
+        let retention = self
+            .scenario
+            .skips_uploaded
+            .then_some(("retention.ms", "-1"));
         configs
+            .into_iter()
+            .chain(retention)
             .map(|(key, value)| (key.into(), value.into()))
-            .into()
+            .collect()
     }
 
     /// One of the rarer events.
@@ -78,11 +85,20 @@ impl Cluster {
         if is_tiered && is_old && is_deleting {
             return;
         }
+        let mut configs = self.topic_configs(&self.partitions[at / 3], is_tiered);
+        let evicted = self.image.eviction(self.id(at)).map_or(0, |e| e.end_offset);
+        if !is_tiered && evicted > 0 && self.mixing.random() {
+            configs.insert("local.retention.bytes".into(), "0".into());
+            self.partitions[at / 3].history.allow_deletion(evicted);
+        }
         let command = Command::ReplaceConfigs {
             resource: ConfigResource::Topic(self.id(at).topic_id.to_string()),
-            configs: self.topic_configs(&self.partitions[at / 3], is_tiered),
+            configs,
         };
-        let mut records = self.decide(command).unwrap().records;
+        let mut records = match self.decide(command) {
+            Err(_) if !is_tiered && evicted > 0 => return self.count("disablings rejected", true),
+            decision => decision.unwrap().records,
+        };
         records.retain(|record| !is_old || matches!(record, MetadataRecord::Config { .. }));
         self.apply(records);
         if !is_tiered {

@@ -4,7 +4,7 @@ use rand::RngExt;
 use strandline_log::LeaderEpochs;
 use strandline_metadata::controller::Answer;
 use strandline_replica::partition::leadership_of;
-use strandline_replication::fetch::Truncation;
+use strandline_replication::fetch::{FetchTarget, Restart, Truncation};
 use strandline_replication::machine::{Effect, Event, FollowerFetch, LeaderOffsets};
 use strandline_types::{LeaderEpoch, MonotonicMs};
 
@@ -108,6 +108,18 @@ impl Cluster {
         }
         let leader_epoch = epoch.unwrap();
         self.handle(at, Event::Follow(leader_epoch));
+        if let Some(skip) = self.replicas[at].skip.take() {
+            return self.continue_skip(at, skip, leader_epoch);
+        }
+        if self.probes(at, leader_epoch)
+            && let Some(position) = self.replicas[at].disk.position(leader_epoch)
+        {
+            let target = self.replicas[leader].disk.target_of(position.probe());
+            assert_eq!(target, FetchTarget::OutOfRange);
+            if self.plan_skip(at, leader, Restart::Empty(position.offset)) {
+                return;
+            }
+        }
         let mine = &self.replicas[at].disk;
         let theirs = &self.replicas[leader].disk;
         let Some(position) = mine.position(leader_epoch) else {
@@ -155,6 +167,9 @@ impl Cluster {
     }
 
     fn begin_behind(&mut self, at: usize, leader: usize) {
+        if self.plan_skip(at, leader, Restart::Mismatch) {
+            return;
+        }
         let (start, log_start) = {
             let disk = &self.replicas[leader].disk;
             (disk.local_start(), disk.log_start)

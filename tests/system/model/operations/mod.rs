@@ -144,6 +144,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Sharer, 1, check_share_start),
     operation!(Admin, 6, change_settings),
     operation!(Admin, 4, switch_relay),
+    operation!(Admin, 2, switch_bootstrap),
     operation!(Admin, 3, delete_records),
     operation!(Admin, 5, elect_leader),
     operation!(Admin, 3, reassign),

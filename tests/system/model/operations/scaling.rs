@@ -10,6 +10,14 @@ use crate::client::Unavailable;
 use crate::random::pause;
 
 impl Worker<'_> {
+    /// New replicas start after the uploaded segments, or copy all that their leader has.
+    pub(super) fn switch_bootstrap(&mut self) -> Result<()> {
+        let key = "follower.fetch.last.tiered.offset.enable";
+        let value = self.rng.random_bool(0.7).to_string();
+        self.event(format!("{key}={value}"));
+        self.client.configure_brokers(key, &value)
+    }
+
     pub(super) fn add_and_decommission_broker(&mut self) -> Result<()> {
         let (cluster, spare) = (&self.run.cluster, self.run.cluster.spare());
         let route = format!("/cluster/decommission?broker={spare}");
