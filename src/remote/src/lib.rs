@@ -6,6 +6,8 @@
 //! | `upload` | runs each partition's state machine: uploads, bundles, retention, a takeover |
 //! | `read` | connects the remote read path to the broker, and names the file of each step |
 //! | `eviction` | frees a filling log directory |
+//! | `store_report`, `outage_tolerance` | tell whether the stores work, and how long an outage each disk can last |
+//! | `bootstrap` | lets a new replica start after the uploaded segments |
 //! | `compaction` | compacts and merges remote segments |
 //! | `garbage_collection` | deletes the objects that the quorum has released |
 //! | `hung_disk` | ends the work on a log directory that hangs |
@@ -25,6 +27,7 @@
 //! This crate is internal to the server. Programs use what `strandline-broker` exports.
 
 mod backup;
+mod bootstrap;
 mod compaction;
 mod error;
 mod eviction;
@@ -33,6 +36,7 @@ mod hung_disk;
 mod layout;
 mod opening;
 mod orphans;
+mod outage_tolerance;
 mod ownership;
 mod prefix_keeper;
 mod read;
@@ -41,6 +45,7 @@ pub mod relay;
 mod relay_stats;
 mod released;
 pub mod status;
+mod store_report;
 mod switched_off;
 mod tier;
 mod upload;
@@ -61,16 +66,22 @@ pub use backup::scrub::schedule::ScrubCoverage;
 pub use backup::scrub::segment_repair::SegmentRepairer;
 pub use backup::scrub::verify::PartitionVerification;
 pub use backup::scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
+#[doc(hidden)]
+pub use bootstrap::ReplicaBootstrap;
 pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
 pub use garbage_collection::GarbageCollection;
 pub use layout::PartitionLayout;
 pub use opening::{OpenTierError, open_tier};
 pub use orphans::{OrphanCount, OrphanError, OrphanRequest, look_for_orphans};
+#[doc(hidden)]
+pub use outage_tolerance::OutageTolerance;
 pub use ownership::cluster_of;
 pub use read::cache_reserve::CacheReserve;
 pub use read::state::RemoteStateReader;
 pub use reconciler::{Reconciler, take_over_partitions};
+#[doc(hidden)]
+pub use store_report::{StoreCheck, StoreReport, StoreReportRequest};
 pub use tier::Tier;
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;
