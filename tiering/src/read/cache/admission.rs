@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 
 use super::disk::Placement;
 use super::{ChunkCache, ChunkKey, DiskCache};
+use crate::read::governor::Governor;
 
 /// The chunks in memory that wait for their write. Further ones are offered when memory evicts them.
 pub(super) const WAITING_WRITES: usize = 1024;
@@ -44,17 +45,31 @@ impl ChunkCache {
             let permit = disk.reserve(length).await?;
             drop(place);
             let chunk = inner.chunks.get(&key)?;
-            disk.write(key, chunk, Placement::FreeSpace, permit, &inner.threads);
+            if !delays_producers(&disk, &inner.governor) {
+                disk.write(key, chunk, Placement::FreeSpace, permit, &inner.threads);
+            }
             Some(())
         });
     }
 }
 
 /// Call this for a chunk that leaves memory.
-pub(super) fn offer_evicted(disk: &Arc<DiskCache>, key: ChunkKey, chunk: Bytes, threads: &Handle) {
+pub(super) fn offer_evicted(
+    disk: &Arc<DiskCache>,
+    governor: &Governor,
+    key: ChunkKey,
+    chunk: Bytes,
+    threads: &Handle,
+) {
     if disk.has_space_for(key, chunk.len() as u64)
+        && !delays_producers(disk, governor)
         && let Some(permit) = disk.try_reserve(chunk.len())
     {
         disk.write(key, chunk, Placement::FreeSpace, permit, threads);
     }
+}
+
+/// The cache may share its disk with the logs, so a scan writes little while producers are late.
+fn delays_producers(disk: &DiskCache, governor: &Governor) -> bool {
+    disk.is_busy() && governor.limit().is_some()
 }

@@ -187,6 +187,7 @@ impl ChunkCache {
 
         let disk = disk.map(Arc::new);
         let evicted = stats.clone();
+        let pacing = governor.clone();
         let (below, writers) = (disk.clone(), threads.clone());
         let indexes = moka::sync::Cache::builder()
             .max_capacity(config.memory_bytes / INDEX_SHARE)
@@ -204,7 +205,7 @@ impl ChunkCache {
                 evicted.evictions.fetch_add(1, Ordering::Relaxed);
 
                 if let Some(disk) = &below {
-                    admission::offer_evicted(disk, *key, chunk, &writers);
+                    admission::offer_evicted(disk, &pacing, *key, chunk, &writers);
                 }
             })
             .build();

@@ -84,7 +84,7 @@ impl Candidate {
             && (wanted_bytes == min_bytes
                 || part_bytes.is_some()
                 || reader.paused_bytes > 0
-                || reader.stalled_ms.is_some());
+                || reader.is_waiting() && active_bytes <= reader.late_bytes);
         if wanted_bytes > allowed_bytes && !is_urgent {
             return None;
         }

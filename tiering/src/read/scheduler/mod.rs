@@ -346,7 +346,9 @@ impl Scheduler {
         self.held_bytes += bytes;
         self.change(id, |stream, reader| {
             stream.min_bytes = None;
-            stream.granted_ms = now_ms;
+            if stream.held_bytes == 0 || stream.demand.missing_bytes == 0 {
+                stream.granted_ms = now_ms;
+            }
             stream.held_bytes += bytes;
             stream.is_awaited = reader.stalled_ms.take().is_some();
         });

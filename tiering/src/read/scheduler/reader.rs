@@ -17,6 +17,7 @@ pub(super) struct Stream {
     pub reader: ReaderId,
     pub demand: Demand,
     pub asked_ms: u64,
+    /// The time of the last turn, unless a fetch still waited for an earlier one.
     pub granted_ms: u64,
     /// The number of the last pass that has asked for the stream.
     pub pass: u64,
@@ -33,7 +34,8 @@ pub(super) struct Stream {
 
 impl Stream {
     pub fn wants_turn(&self, now_ms: u64) -> bool {
-        let is_short = self.is_blocked() || self.held_bytes < self.demand.ahead_bytes / 2;
+        let is_short =
+            self.is_blocked() || self.held_bytes < self.demand.ahead_bytes / 2 && !self.is_late();
         self.min_bytes.is_some() && is_short && now_ms < self.asked_ms + PAUSED_MS
     }
 
@@ -41,7 +43,7 @@ impl Stream {
         self.held_bytes == 0 && self.demand.missing_bytes > 0
     }
 
-    /// Whether a fetch has found no records long after the last turn began.
+    /// Whether a fetch has found no records long after their turn began. Further turns would only wait behind it.
     pub fn is_late(&self) -> bool {
         self.demand.missing_bytes > 0 && self.asked_ms >= self.granted_ms + PAUSED_MS
     }

@@ -36,6 +36,8 @@ const MAGIC: &[u8; 8] = b"STRCHNK1";
 const HEADER_BYTES: usize = 16;
 /// Bytes that wait to be written; more are dropped rather than kept in memory.
 const WRITING_BYTES: usize = 16 << 20;
+/// The cache is busy once its writes have taken this much of a second.
+const BUSY_WRITE_TIME: Duration = Duration::from_millis(100);
 /// The root directory of a file system may hold this beside the cache.
 const OF_FILE_SYSTEM: &str = "lost+found";
 
@@ -84,9 +86,16 @@ struct Index {
     /// The setting, or less if the file system had less space at the last measurement.
     allowed_bytes: u64,
     clock: u64,
+    /// The start of the current second, and the time that writes have taken in it.
+    write_time: Option<(Instant, Duration)>,
 }
 
 impl Index {
+    fn recent_write_time(&self) -> Option<(Instant, Duration)> {
+        self.write_time
+            .filter(|(since, _)| since.elapsed().as_secs() == 0)
+    }
+
     fn touch(&mut self, key: ChunkKey) -> bool {
         let clock = self.clock + 1;
         let Some((used, used_at, _)) = self.chunks.get_mut(&key) else {
@@ -244,6 +253,13 @@ impl DiskCache {
         !index.chunks.contains_key(&key) && index.bytes.saturating_add(bytes) <= index.allowed_bytes
     }
 
+    pub(super) fn is_busy(&self) -> bool {
+        self.index
+            .lock()
+            .recent_write_time()
+            .is_some_and(|(_, spent)| spent > BUSY_WRITE_TIME)
+    }
+
     /// An estimate of the memory for the table of chunks.
     pub(super) fn table_bytes(&self) -> u64 {
         let index = self.index.lock();
@@ -294,8 +310,11 @@ impl DiskCache {
         if is_repeated || !self.make_space(length, placement) {
             return;
         }
+        let began = Instant::now();
         let written = write_chunk(&self.path(key), crate::crc32c(bytes), bytes);
         let mut index = self.index.lock();
+        let (since, spent) = index.recent_write_time().unwrap_or((began, Duration::ZERO));
+        index.write_time = Some((since, spent.saturating_add(began.elapsed())));
         index.writing_bytes -= length;
         match written {
             Ok(()) => index.insert(key, length, Instant::now()),

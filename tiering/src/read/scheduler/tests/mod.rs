@@ -307,23 +307,41 @@ fn a_limited_share_holds_for_all_partitions_of_a_reader_together() {
     assert_eq!(keep_asking(&mut scheduler, &streams, 0), [2, 2]);
 }
 
-#[test]
-fn a_download_that_hangs_leaves_the_credit_to_the_other_partitions() {
-    let mut scheduler = Scheduler::new(BUDGET);
-    let streams = [0; 3].map(|reader| scheduler.open(reader, 0));
-    let demand = Demand {
-        missing_bytes: MIB,
-        ahead_bytes: 64 * MIB,
+/// The bytes that a partition delivers in six seconds, while the GET of another one hangs.
+fn delivered_beside_hung_download(mut scheduler: Scheduler, fetch_bytes: u64) -> u64 {
+    let hung = scheduler.open(0, 0);
+    let healthy = scheduler.open(0, 0);
+    let demand = |missing_bytes| Demand {
+        missing_bytes,
+        ahead_bytes: 192 * MIB,
     };
-    let mut grants_ms = Vec::new();
-    for now_ms in (0..=PATIENCE_MS).step_by(250) {
-        streams
-            .iter()
-            .for_each(|id| scheduler.ask(*id, demand, now_ms));
+    let mut arrived_bytes = 0;
+    let mut delivered_bytes = 0;
+    for now_ms in (0..6000).step_by(50) {
+        scheduler.ask(hung, demand(fetch_bytes), now_ms);
+        let missing_bytes = if arrived_bytes == 0 { fetch_bytes } else { 0 };
+        scheduler.ask(healthy, demand(missing_bytes), now_ms);
+        scheduler.deliver(healthy, arrived_bytes);
+        delivered_bytes += std::mem::take(&mut arrived_bytes);
         scheduler.end_pass(0);
-        while scheduler.decide(now_ms).is_some() {
-            grants_ms.push(now_ms);
+        while let Some(Decision::Grant { stream, bytes }) = scheduler.decide(now_ms) {
+            scheduler.request(stream);
+            if stream == healthy {
+                arrived_bytes += bytes;
+            }
         }
     }
-    assert_eq!(grants_ms, [0, 0, PAUSED_MS]);
+    delivered_bytes
+}
+
+#[test]
+fn a_download_that_hangs_leaves_the_credit_to_the_other_partitions() {
+    for wasted_bytes in [0, BUDGET] {
+        for fetch_bytes in [100_000, MIB] {
+            let mut scheduler = Scheduler::new(BUDGET);
+            scheduler.advance.note_wasted(wasted_bytes);
+            let bytes = delivered_beside_hung_download(scheduler, fetch_bytes);
+            assert!(bytes >= BUDGET, "{wasted_bytes}, {fetch_bytes}: {bytes}");
+        }
+    }
 }
