@@ -88,7 +88,7 @@ impl Caller {
         let (deadline_s, retries, first_pause_ms, longest_pause_ms, patience, hedging) = match self {
             Self::Consumer   => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
             Self::Seek       => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
-            Self::Bootstrap  => (10, 3, 100,  400, FailsFast,          None),
+            Self::Bootstrap  => (10, 3, 100, 1000, OutlastsThrottling, None),
             Self::Upload     => (10, 6, 100, 2000, Waits,              None),
             Self::Relay      => ( 6, 2,  25,   50, FailsFast,          Some(RELAY_HEDGING)),
             Self::Background => (10, 3, 100,  400, Waits,              None),

@@ -197,8 +197,11 @@ async fn each_caller_ends_within_its_deadline_and_names_the_throttling() {
             assert!(now() - began < caller.deadline(), "{case}");
             assert!(is_transient(&error) && !is_unsent(&error), "{case}");
             assert_eq!(is_throttling(&describe(&error)), status != 500, "{case}");
-            if caller == Caller::Operator && status != 500 {
-                assert!(now() - began >= 29 * SECOND, "{case}");
+            if caller.rules().patience == Patience::OutlastsThrottling && status != 500 {
+                assert!(
+                    now() - began >= caller.deadline().saturating_sub(SECOND),
+                    "{case}"
+                );
             } else {
                 assert_eq!(
                     store.take_requests(),
