@@ -6,7 +6,7 @@ use serde_json::Value;
 use strandline_tests::Fault;
 
 use crate::recovery::scrub::scrub;
-use crate::recovery::{ON_REQUEST, beside, filled, request, take_point, values_of};
+use crate::recovery::{INTERVAL, ON_REQUEST, beside, filled, request, take_point, values_of};
 use crate::server::restore::run;
 use crate::*;
 
@@ -25,8 +25,12 @@ async fn throttling_beyond_the_deadline_is_no_fault_and_is_not_repaired() {
     let check = async |part: &str, line: &str| {
         let s3 = S3Server::start().await;
         let (mut broker, values) = broker_with_point(&s3).await;
-        let objects = s3.keys();
-        let writes = s3.count("PUT", "");
+        let throttled = || {
+            let mut keys = s3.keys();
+            keys.retain(|key| key.contains(part));
+            (keys, s3.count("PUT", part))
+        };
+        let before = throttled();
         s3.inject("GET", part, u32::MAX, Fault::SlowDown);
         s3.inject("HEAD", part, u32::MAX, Fault::SlowDown);
         let began = Instant::now();
@@ -34,12 +38,19 @@ async fn throttling_beyond_the_deadline_is_no_fault_and_is_not_repaired() {
             let other = beside(&broker, &[]);
             let settings = other.settings();
             let restoring = run(&settings, |options| {
+                options.is_read_only = true;
                 options.is_forced = true;
                 options.allows_partial = true;
             });
             restoring.await.unwrap_err().to_string()
         } else {
-            let (status, body) = request(&broker.http_address(), line, "").await;
+            let address = broker.http_address();
+            let (mut status, mut body) = request(&address, line, "").await;
+            while let Some(cursor) = body["next"].as_str() {
+                assert_eq!(body["faults"], serde_json::json!([]), "{line}, {part}");
+                let next = format!("{line}?cursor={cursor}");
+                (status, body) = request(&address, &next, "").await;
+            }
             assert_eq!(status, 503, "{line}, {part}: {body}");
             body.to_string()
         };
@@ -48,11 +59,7 @@ async fn throttling_beyond_the_deadline_is_no_fault_and_is_not_repaired() {
             "{line}, {part}: {body}"
         );
         assert!(began.elapsed() > Duration::from_secs(25), "{line}, {part}");
-        assert_eq!(
-            (s3.keys(), s3.count("PUT", "")),
-            (objects, writes),
-            "{line}, {part}"
-        );
+        assert_eq!(throttled(), before, "{line}, {part}");
         s3.heal();
         let metrics = broker.http_get("/metrics").await;
         assert!(
@@ -76,7 +83,9 @@ async fn throttling_beyond_the_deadline_is_no_fault_and_is_not_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_does_not_take_a_throttled_source_for_a_lost_one() {
     let s3 = S3Server::start().await;
-    let (mut broker, _) = broker_with_point(&s3).await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[(INTERVAL, "-1")]).await;
+    filled(&broker, "t", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "t").await;
     let keys = s3.keys();
     s3.remove(keys.iter().find(|key| key.ends_with(".log")).unwrap());
     s3.inject("GET", "quarantine/", u32::MAX, Fault::SlowDown);

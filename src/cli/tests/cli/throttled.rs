@@ -69,7 +69,7 @@ async fn the_commands_wait_through_five_seconds_of_throttling() {
     }
     node.stop();
     let drill = run_throttled(&node, &store, "", DRILL);
-    assert!(drill.contains("\"remote_samples\": 3"), "{drill}");
+    assert!(drill.contains("\"remote_samples\":3"), "{drill}");
     std::fs::remove_dir_all(node.path("logs")).unwrap();
     run_throttled(&node, &store, "", "tier restore server.properties");
     node.start();
