@@ -48,6 +48,20 @@ pub enum Counter {
 }
 
 impl Counter {
+    fn topic(self) -> Option<TopicId> {
+        match self {
+            Self::Puts(account)
+            | Self::Gets(account)
+            | Self::WrittenBytes(account)
+            | Self::ReadBytes(account) => match account {
+                Account::Logs(id) | Account::Indexes(id) | Account::Bundled(id) => Some(id),
+                Account::SegmentBundles | Account::RestorePoints | Account::Other => None,
+            },
+            Self::ProducedBytes(id) | Self::CrossZoneBytes(id) | Self::RelayedBytes(id) => Some(id),
+            Self::RelayPuts | Self::RelayGets => None,
+        }
+    }
+
     /// The bytes of a burst are stored already, and must not be projected.
     fn is_growth(self) -> bool {
         matches!(
@@ -108,6 +122,15 @@ impl RateHistory {
             self.closed.push(std::mem::take(&mut self.open));
             self.closed
                 .drain(..self.closed.len().saturating_sub(WINDOWS));
+        }
+    }
+
+    /// Forgets the counters of all other topics. The meter moves their requests to [`Account::Other`].
+    #[doc(hidden)]
+    pub fn retain_topics(&mut self, exists: impl Fn(TopicId) -> bool) {
+        for window in self.closed.iter_mut().chain([&mut self.open]) {
+            let counts = &mut window.counts;
+            counts.retain(|counter, _| counter.topic().is_none_or(&exists));
         }
     }
 
@@ -220,6 +243,28 @@ mod tests {
             }
         }
         history.rates().get(&COUNTER).copied().unwrap_or(0.0)
+    }
+
+    #[test]
+    fn a_deleted_topic_leaves_no_counter() {
+        let [kept, deleted] = [1, 2].map(|id| TopicId(uuid::Uuid::from_u128(id)));
+        let history_of = |topics: &[TopicId]| {
+            let mut history = RateHistory::default();
+            for _ in 0..55 {
+                let own = |id: &TopicId| {
+                    [
+                        Counter::ProducedBytes(*id),
+                        Counter::Gets(Account::Logs(*id)),
+                    ]
+                };
+                let counters = topics.iter().flat_map(own).chain([COUNTER]);
+                history.add(1.0, counters.map(|counter| (counter, 1.0)));
+            }
+            history
+        };
+        let mut history = history_of(&[kept, deleted]);
+        history.retain_topics(|id| id == kept);
+        assert_eq!(history, history_of(&[kept]));
     }
 
     #[test]

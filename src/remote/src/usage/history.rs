@@ -57,6 +57,10 @@ impl Recovery {
             .map(|(counter, total)| (*counter, total - before.get(counter).unwrap_or(&0.0)));
         let elapsed = std::mem::replace(&mut samples.sampled, Instant::now()).elapsed();
         samples.history.add(elapsed.as_secs_f64(), rises);
+        let image = self.node.quorum.image();
+        samples
+            .history
+            .retain_topics(|id| image.topic_by_id(id).is_some());
         usage.history = Some(samples.history.clone());
         usage
     }
