@@ -40,4 +40,15 @@ impl RemoteStore {
         let get = || self.reads.get_range(&key, range.clone());
         self.hedged(Caller::Relay, Operation::Get, get).await
     }
+
+    /// For a caller without the memory for a second response.
+    #[doc(hidden)]
+    pub async fn read_relay_object_once(
+        &self,
+        id: Uuid,
+        range: Range<u64>,
+    ) -> object_store::Result<Bytes> {
+        let key = self.relay_key(id);
+        Caller::Relay.scope(self.reads.get_range(&key, range)).await
+    }
 }

@@ -262,9 +262,14 @@ impl ReadSection {
             return Ok(false);
         };
         let range = self.position..self.position.saturating_add(self.length.into());
-        let sealed = store
-            .read_relay_object(Uuid::from_bytes(self.object), range)
-            .await;
+        let id = Uuid::from_bytes(self.object);
+        let for_hedge = relay.memory.try_take(self.length as usize);
+        let sealed = if for_hedge.is_some() {
+            store.read_relay_object(id, range).await
+        } else {
+            store.read_relay_object_once(id, range).await
+        };
+        drop(for_hedge);
         relay.tier.relay.gets.fetch_add(1, Ordering::Relaxed);
         let plain = section::decrypt(sealed?.into(), &self.key);
         let bodies = plain.and_then(|plain| section::bodies(held.until_dropped(plain)));
