@@ -1,7 +1,7 @@
 //! The prices in which Google Cloud and Azure differ from the built-in sheet, which has those of
 //! AWS. `docs/COST.md` has the sources.
 
-use strandline_metadata::config::{BrokerConfig, upload_store_url};
+use strandline_metadata::config::{BrokerConfig, storage_classes, upload_store_url};
 
 use super::prices::PriceSheet;
 
@@ -32,7 +32,7 @@ impl Cloud {
     pub fn prices(self, aws: PriceSheet) -> PriceSheet {
         match self {
             Self::Aws => aws,
-            Self::Google => PriceSheet {
+            Self::Google => without_s3_classes(PriceSheet {
                 source: "list prices of Google Cloud us-central1".into(),
                 disk_gb_month: 0.1,
                 bucket_gb_month: 0.02,
@@ -41,7 +41,7 @@ impl Cloud {
                 // Only the sender pays, 0.01, but the entry counts in both zones.
                 cross_zone_gb: 0.005,
                 ..aws
-            },
+            }),
             Self::Azure => {
                 let hot = aws.class(Some("Hot"));
                 PriceSheet {
@@ -55,6 +55,17 @@ impl Cloud {
             }
         }
     }
+}
+
+/// Cloud Storage has none of these classes, even through its S3 API, so none may promise a saving.
+fn without_s3_classes(mut sheet: PriceSheet) -> PriceSheet {
+    let default = sheet.class(None);
+    for name in storage_classes("s3") {
+        if let Some(class) = sheet.storage_classes.get_mut(name) {
+            *class = default;
+        }
+    }
+    sheet
 }
 
 fn endpoint_host(config: &BrokerConfig) -> Option<String> {
@@ -72,6 +83,14 @@ fn endpoint_host(config: &BrokerConfig) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_googles_own_classes_are_cheaper_on_google_cloud() {
+        let aws = PriceSheet::built_in(&BrokerConfig::default()).unwrap();
+        let google = Cloud::Google.prices(aws);
+        assert_eq!(google.class(Some("STANDARD_IA")), google.class(None));
+        assert!(google.class(Some("NEARLINE")).gb_month < google.bucket_gb_month);
+    }
 
     #[test]
     fn the_store_that_takes_the_uploads_names_the_cloud() {
