@@ -77,7 +77,7 @@ async fn single_lost_objects_do_not_end_the_relay_but_three_close_together_do() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_relay_carries_nine_tenths_of_the_bytes_although_some_requests_outlast_its_timeout() {
+async fn the_relay_carries_nearly_all_bytes_although_some_requests_outlast_its_timeout() {
     let mut zones = relaying(&[("strandline.relay.timeout.ms", "2000")]).await;
     for method in ["PUT", "GET"] {
         let tail = Fault::SlowFirstByte(Duration::from_millis(2500));
@@ -92,7 +92,8 @@ async fn the_relay_carries_nine_tenths_of_the_bytes_although_some_requests_outla
     }
     let direct = zones.metric(zones.leader, DIRECT).await - direct_before;
     println!("{copies} of 200 copies were relayed, and {direct} bytes were direct");
-    assert!(copies >= 180 && direct <= 20 * BATCH_BYTES);
+    // Without hedges, 16 copies would be late.
+    assert!(copies >= 194 && direct <= 7 * BATCH_BYTES);
     zones.compare().await;
 }
 

@@ -154,6 +154,18 @@ def tail(machine: Machine, proxy: Proxy) -> None:
         assert result.puts <= 4.4 and result.gets <= 2 * 4.4, "hedges add at most a tenth to the requests"
 
 
+def untuned(machine: Machine, proxy: Proxy) -> None:
+    """Java's defaults at three times the rate that the relay allows, beside a tuned producer that keeps the brokers busy."""
+    cluster = start(machine, proxy, "strandline.relay.min.bytes.per.second=100000")
+    cluster.create("busy", 12, RELAYED)
+    cluster.create("untuned", 1, RELAYED)
+    busy = begin(cluster, "java", "busy", 12, rate=3000, seconds=60)
+    wait_for("the relay", lambda: time.sleep(0.5) or proxy.counts["relay put"] > 30)
+    result = run(cluster, proxy, "java", "untuned", 1, rate=1000, seconds=40, settings="default")
+    latencies(busy)
+    assert fallbacks(cluster, "slow_client") > 0 and result.longest < 15000, "on the relay, the last record would wait for 100 s"
+
+
 def neighbour(machine, proxy):
     """A direct topic with its own producer, beside a busy topic that is switched."""
     cluster, p99 = start(machine, proxy), collections.defaultdict(list)
@@ -223,5 +235,5 @@ def fallback(machine, proxy):
     assert max(memory) <= limit and fallbacks(cluster, "store") > 0
 
 
-SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, scale, tail, neighbour, fallback)}
+SCENARIOS = {f"relay_{scenario.__name__}": scenario for scenario in (saving, requests, scale, tail, untuned, neighbour, fallback)}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))
