@@ -42,6 +42,10 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The same for [`OUTAGE_MEMORY`] after a timeout, because a balance adds its replicas in waves.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(1);
 const OUTAGE_MEMORY: Duration = Duration::from_secs(30);
+/// Replicas wait for the check of the prefix until this time after the start: the check's first
+/// attempt, and its longest back-off.
+const START_TIMEOUT: Duration = Duration::from_secs(25);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Gives replica fetchers the offsets and the states with which their logs begin.
 #[doc(hidden)]
@@ -110,27 +114,47 @@ impl ReplicaBootstrap {
         let Some(queue) = plan.map(|skip| self.queue_of(skip.log())) else {
             return Ok(Skipped::Nothing);
         };
-        if let Some(obstacle) = self.tier.obstacle() {
-            return Err(Unconfirmed::NotOwned(obstacle));
-        }
-        let checked = queue.run(self.check(partition, leader, &queue)).await;
+        self.await_ownership().await?;
+        let checking = Caller::Bootstrap.scope(self.check(partition, leader, &queue));
+        let checked = queue.run(checking).await;
         let (request, state) = match checked.ok_or(Unconfirmed::Silence)?? {
             Checked::Confirmed(request, state) => (request, state),
             Checked::Done(skipped) => return Ok(skipped),
         };
         if !self.is_committed(&request) {
-            let (_turn, all) = self.evictions.add(request).await;
-            match commit_evictions(&self.node, &all).await {
-                // Without a controller, the replica could not join the ISR either.
-                Ok(()) | Err(RemoteLogError::Commit(SubmitError::Unavailable(_))) => {}
-                Err(error) => return Err(error.into()),
-            }
+            self.commit(request).await?;
         }
         Ok(if self.is_committed(&request) {
             Skipped::To(request.end_offset, state)
         } else {
             Skipped::Undecided
         })
+    }
+
+    /// A replaced broker starts its fetchers before a slow store has confirmed the prefix.
+    async fn await_ownership(&self) -> Result<(), Unconfirmed> {
+        let tier = &self.tier;
+        while let Some(obstacle) = tier.obstacle() {
+            let store = tier.store.named(tier.uploader.store_id.as_deref());
+            if store.is_none_or(RemoteStore::is_refused) || tier.opened.elapsed() > START_TIMEOUT {
+                return Err(Unconfirmed::NotOwned(obstacle));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for a controller, without which the replica could not join the ISR either.
+    async fn commit(&self, request: Eviction) -> Result<(), RemoteLogError> {
+        let (_turn, all) = self.evictions.add(request).await;
+        loop {
+            match commit_evictions(&self.node, &all).await {
+                Err(RemoteLogError::Commit(SubmitError::Unavailable(_))) => {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Plans again, because uploads and retention have continued during the wait for the queue.

@@ -35,7 +35,7 @@ pub enum Skipped {
     /// The store has confirmed the records below the offset, and their eviction is committed.
     To(Offset, RemoteState),
     Nothing,
-    /// The metadata have changed meanwhile, or the controller is down. The replica asks again.
+    /// The metadata have changed meanwhile. The replica asks again.
     Undecided,
 }
 

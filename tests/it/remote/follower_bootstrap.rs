@@ -9,6 +9,7 @@ use strandline_tests::{Fault, TestCluster, produce_idempotently};
 use crate::admin::monitoring::sample;
 use crate::cluster::three_brokers::{reassign, set_configs};
 use crate::coordinators::transactions::{committed_values, ends, producer, record};
+use crate::remote::manifest_pages::TINY_SEGMENTS;
 use crate::*;
 
 const SETTING: &str = "follower.fetch.last.tiered.offset.enable";
@@ -176,6 +177,49 @@ async fn a_new_replica_waits_while_the_store_throttles() {
         .s3
         .inject("HEAD", &scene.object_at(0), 5, Fault::SlowDown);
     assert_eq!(scene.move_to(2).await, UPLOADED);
+    scene.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_replica_confirms_the_segments_of_a_page_that_the_store_throttles() {
+    let mut scene = Scene::new().await;
+    scene.configure(&[TINY_SEGMENTS[1]]).await;
+    scene.values = produce(&mut scene.cluster.client(1).await, "t", 2000, 200).await;
+    scene.await_uploads(1, 1990).await;
+    eventually("the oldest segments are in a page", || async {
+        let image = scene.cluster.quorum(2).image();
+        let (_, log) = image.remote_logs().next()?;
+        log.segment_for(500)?.page().map(drop)
+    })
+    .await;
+    scene.s3.remove(&scene.object_at(500));
+    scene.s3.inject("GET", ".page", 5, Fault::SlowDown);
+    assert_eq!(scene.move_to(2).await, 500);
+    scene.expect_all_records(2).await;
+    scene.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_broker_waits_for_the_check_of_its_prefix() {
+    let mut scene = Scene::filled().await;
+    let (hang, end) = tokio::sync::watch::channel(());
+    let fault = Fault::HangUntilClosed(end);
+    scene.s3.inject("GET", "strandline-", u32::MAX, fault);
+    scene.cluster.add_broker(4).await;
+    let requests = async || {
+        let page = scene.cluster.http_get(1, "/metrics").await;
+        let name = "kafka_network_requestmetrics_totaltimems_count{request=\"ListOffsets\"";
+        sample(&page, name)
+    };
+    let before = requests().await;
+    let mut connection = scene.cluster.connection(1).await;
+    assert_eq!(reassign(&mut connection, Some(&[4])).await, 0);
+    eventually("the new replica looks for its start", || async {
+        (requests().await > before).then_some(())
+    })
+    .await;
+    drop(hang);
+    assert_eq!(scene.move_to(4).await, UPLOADED);
     scene.cluster.stop_all().await;
 }
 
