@@ -6,11 +6,14 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use super::back_off::RequestKey;
+
 /// Without further requests of its kind, a failure ends with another kind's success after this time.
 const STALE: Duration = Duration::from_secs(15);
-const MAX_MISSING_KEYS: usize = 64;
-/// Retention may have deleted a missing object, so that no request for it ever succeeds.
-const MISSING_LIFETIME: Duration = Duration::from_secs(24 * 3600);
+/// Of missing objects, and of denied reads. The oldest is forgotten.
+const MAX_REMEMBERED: usize = 1024;
+/// Retention may have deleted a missing or denied object, so that no request for it ever succeeds.
+const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The state of one store, as this process has seen it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,10 +22,13 @@ pub struct StoreHealth {
     /// Of reads or writes, whichever have failed for longer. `None` while both work.
     pub failing: Option<Failing>,
     pub failing_reads: Option<Failing>,
-    /// The store has denied a read and served none since, or the same with a write.
+    /// The store has denied a read and served none since, or the same with a write. A denied read
+    /// of a segment object counts until the same request succeeds.
     pub has_denied: bool,
     /// The store has reported that the bucket, or one of `missing_keys`, does not exist.
     pub has_missed_object: bool,
+    /// Ends with the next success.
+    pub lacks_bucket: bool,
     /// The last segment objects that a read has not found, and no request has found or written
     /// since. Each key is relative to the prefix.
     pub missing_keys: Vec<String>,
@@ -97,6 +103,7 @@ pub(super) struct HealthTracker {
     reads: AccessHealth,
     writes: AccessHealth,
     missing_keys: VecDeque<(String, Instant)>,
+    denied_reads: VecDeque<(RequestKey, Instant)>,
     lacks_bucket: bool,
 }
 
@@ -149,7 +156,18 @@ impl HealthTracker {
         self.reads.failing = None;
         self.missing_keys.retain(|(missing, _)| missing != key);
         self.missing_keys.push_front((key.to_owned(), now));
-        self.missing_keys.truncate(MAX_MISSING_KEYS);
+        self.missing_keys.truncate(MAX_REMEMBERED);
+    }
+
+    /// A policy may deny the GETs of some segments, and allow the marker, HEADs and other segments.
+    pub fn note_denied_segment(&mut self, request: RequestKey, now: Instant) {
+        self.note_allowed(request);
+        self.denied_reads.push_front((request, now));
+        self.denied_reads.truncate(MAX_REMEMBERED);
+    }
+
+    pub fn note_allowed(&mut self, request: RequestKey) {
+        self.denied_reads.retain(|(denied, _)| *denied != request);
     }
 
     pub fn note_missing_bucket(&mut self) {
@@ -164,12 +182,15 @@ impl HealthTracker {
         let failing = |health: &AccessHealth| health.failing.map(|(failing, _)| failing);
         let both = [failing(&self.reads), failing(&self.writes)];
         let missing = self.missing_keys.iter();
-        let missing = missing.filter(|(_, at)| now.duration_since(*at) < MISSING_LIFETIME);
+        let missing = missing.filter(|(_, at)| now.duration_since(*at) < LIFETIME);
         let missing_keys: Vec<_> = missing.map(|(key, _)| key.clone()).collect();
+        let denied = self.denied_reads.front();
+        let has_denied_segment = denied.is_some_and(|(_, at)| now.duration_since(*at) < LIFETIME);
         StoreHealth {
             failing: both.into_iter().flatten().min_by_key(|one| one.since),
             failing_reads: failing(&self.reads),
-            has_denied: self.reads.has_denied || self.writes.has_denied,
+            has_denied: self.reads.has_denied || self.writes.has_denied || has_denied_segment,
+            lacks_bucket: self.lacks_bucket,
             has_missed_object: self.lacks_bucket || !missing_keys.is_empty(),
             missing_keys,
         }

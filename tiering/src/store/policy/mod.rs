@@ -36,7 +36,7 @@ use self::back_off::{FailedAttempt, Held, StoreBackOff, TURN};
 use self::caller::Patience;
 use self::health::HealthTracker;
 use self::hedging::HedgeBudget;
-use self::target::{Target, segment_key};
+use self::target::Target;
 use super::RemoteStore;
 use super::error_text::lacks_credentials;
 use super::timeouts::{SILENCE, transfer_time};
@@ -148,11 +148,16 @@ impl StorePolicy {
 
     fn note_response(&self, target: &Target, outcome: Outcome) {
         self.back_off.lock().note_response(target.key);
-        self.note_outcome(target.access, target.segment_key.as_deref(), outcome);
+        self.note_outcome(target, outcome);
     }
 
-    fn note_outcome(&self, access: Access, segment_key: Option<&str>, outcome: Outcome) {
+    fn note_outcome(&self, target: &Target, outcome: Outcome) {
+        let access = target.access;
+        let segment_key = target.segment_key.as_deref();
         let mut health = self.health.lock();
+        if matches!(outcome, Outcome::Served | Outcome::NoObject) {
+            health.note_allowed(target.key);
+        }
         match (outcome, access, segment_key) {
             (Outcome::Served, ..) | (Outcome::NoObject, Access::Read, None) => {
                 health.note_success(access, segment_key, now());
@@ -168,9 +173,16 @@ impl StorePolicy {
         self.back_off
             .lock()
             .note_failure(key, access, failed, now());
-        self.health
-            .lock()
-            .note_failure(access, failed.failure, now());
+        self.note_health(target, failed.failure);
+    }
+
+    fn note_health(&self, target: &Target, failure: Failure) {
+        let mut health = self.health.lock();
+        health.note_failure(target.access, failure, now());
+        let reads_segment = target.access == Access::Read && target.segment_key.is_some();
+        if failure == Failure::Denied && reads_segment {
+            health.note_denied_segment(target.key, now());
+        }
     }
 
     /// Awaits a call that sends `bytes`, and notes the failures that no HTTP layer sees: those of a
@@ -193,15 +205,15 @@ impl StorePolicy {
         }
         let silence = SILENCE + transfer_time(bytes);
         let result = self.watch(access, Some(silence), call).await;
-        let key = segment_key(path.as_ref());
+        let target = Target::of_file(access, path.as_ref());
         match &result {
-            Ok(_) => self.note_outcome(access, key, Outcome::Served),
+            Ok(_) => self.note_outcome(&target, Outcome::Served),
             Err(object_store::Error::NotFound { .. }) => {
-                self.note_outcome(access, key, Outcome::NoObject);
+                self.note_outcome(&target, Outcome::NoObject);
             }
             Err(error) => {
                 if let Some(failure) = failure_of_directory(error) {
-                    self.health.lock().note_failure(access, failure, now());
+                    self.note_health(&target, failure);
                 }
             }
         }

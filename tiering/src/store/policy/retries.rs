@@ -47,25 +47,36 @@ impl HttpService for Retries {
         let target = Target::of(&request);
         let deadline = Instant::now() + rules.deadline + time_of_work(&request);
         let mut own_failure = None;
+        let mut throttling = None;
+        let mut pauses = 0;
         let mut retries = 0;
         loop {
             if let Err(held) = self.turn(target.as_ref(), rules.patience, deadline).await {
-                return into_result(own_failure.unwrap_or_else(|| not_sent(&held)));
+                let failed = throttling.or(own_failure);
+                return into_result(failed.unwrap_or_else(|| not_sent(&held)));
             }
             let failed = match self.attempt(request.clone(), target.as_ref()).await {
                 Attempt::Response(response) => return Ok(response),
                 Attempt::Final(failed) => return into_result(failed),
                 Attempt::Retriable(failed) => failed,
             };
-            let is_outlasted = rules.patience == Patience::OutlastsThrottling
-                && failed.failure == Failure::Throttled;
-            let pause = rules
-                .pause_after(retries)
-                .mul_f64(rand::random_range(0.5..1.0));
-            if retries >= rules.retries && !is_outlasted || Instant::now() + pause >= deadline {
+            if rules.patience == Patience::OutlastsThrottling
+                && failed.failure == Failure::Throttled
+            {
+                throttling = Some(failed.clone());
+            } else if retries < rules.retries {
+                retries += 1;
+            } else {
                 return into_result(failed);
             }
-            retries += 1;
+            let pause = rules
+                .pause_after(pauses)
+                .mul_f64(rand::random_range(0.5..1.0));
+            if Instant::now() + pause >= deadline {
+                // A busy store also sends other errors, but its throttling has used up the time.
+                return into_result(throttling.unwrap_or(failed));
+            }
+            pauses += 1;
             own_failure = Some(failed);
             sleep(pause).await;
         }

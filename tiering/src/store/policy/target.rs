@@ -39,10 +39,19 @@ impl Target {
             segment_key: segment_key(path).map(str::to_owned),
         })
     }
+
+    /// A call to a store without HTTP.
+    pub fn of_file(access: Access, path: &str) -> Self {
+        Self {
+            access,
+            key: BuildHasherDefault::<DefaultHasher>::new().hash_one((access, path)),
+            segment_key: segment_key(path).map(str::to_owned),
+        }
+    }
 }
 
 /// `path` begins with a prefix of any depth.
-pub(super) fn segment_key(path: &str) -> Option<&str> {
+fn segment_key(path: &str) -> Option<&str> {
     let key = path.get(path.rfind(SEGMENTS)?..)?;
     (ObjectKey::parse(key).is_some() || parse_bundle_key(key).is_some()).then_some(key)
 }

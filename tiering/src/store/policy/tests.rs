@@ -285,6 +285,7 @@ async fn a_denial_and_a_missing_object_stay_visible_through_an_outage() {
         failing_reads: failing,
         has_denied: true,
         has_missed_object: true,
+        lacks_bucket: false,
         missing_keys: vec![key.clone()],
     };
     assert_eq!(store.health(), expected);
@@ -299,6 +300,40 @@ async fn a_denial_and_a_missing_object_stay_visible_through_an_outage() {
     assert_eq!(store.health(), expected);
     store.get(caller, &key).await.unwrap();
     assert_eq!(store.health(), StoreHealth::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_same_request_ends_the_denial_of_a_segment() {
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    let side = remote_segment(0, 1).key(ObjectKind::Side);
+    let caller = Caller::Consumer;
+    let store = Store::failing("", 403);
+    assert_eq!(store.get(caller, &key).await.unwrap(), 403);
+    store.heal();
+    store.get(caller, "marker").await.unwrap();
+    store.get(caller, &side).await.unwrap();
+    store.send(caller, Method::HEAD, &key).await.unwrap();
+    assert!(store.health().has_denied);
+    store.get(caller, &key).await.unwrap();
+    assert_eq!(store.health(), StoreHealth::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn throttling_leaves_an_operator_the_retries_for_other_errors() {
+    for (throttled, succeeds) in [(10 * SECOND, true), (28 * SECOND, false)] {
+        let store = Store::failing("", 503);
+        let script = async {
+            sleep(throttled).await;
+            store.fail("", 500);
+            sleep(2 * SECOND).await;
+            store.heal();
+        };
+        let (read, ()) = tokio::join!(store.get(Caller::Operator, "key"), script);
+        match read {
+            Ok(status) => assert!(succeeds && status == 200),
+            Err(error) => assert!(!succeeds && is_throttling(&describe(&error)), "{error}"),
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
