@@ -103,3 +103,19 @@ async fn a_repair_does_not_take_a_throttled_source_for_a_lost_one() {
     assert_eq!(detail().await, "no replica and no bundle has these records");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_verification_reports_no_fault_for_the_errors_of_a_server() {
+    let s3 = S3Server::start().await;
+    let (mut broker, _) = broker_with_point(&s3).await;
+    s3.inject(
+        "HEAD",
+        ".side",
+        u32::MAX,
+        Fault::Error(500, "InternalError"),
+    );
+    let (status, body) = request(&broker.http_address(), "GET /tier/verify", "").await;
+    assert_eq!(status, 503, "{body}");
+    assert!(body.to_string().contains("status code: 500"), "{body}");
+    broker.stop().await;
+}

@@ -9,9 +9,9 @@ use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::TopicImage;
 use strandline_node::Node;
-use strandline_tiering::manifest::{ManifestPage, rebuild_in};
-use strandline_tiering::remote_copies::{check_size, minimum_sizes};
-use strandline_tiering::store::is_throttling;
+use strandline_tiering::cache::FetchError;
+use strandline_tiering::manifest::{ManifestPage, RebuildError, rebuild_in};
+use strandline_tiering::remote_copies::{ObjectFault, check_size, minimum_sizes};
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition};
 
 use crate::{RecoveryError, Tier};
@@ -43,7 +43,7 @@ impl PartitionVerification {
 }
 
 /// Verifies all partitions of these topics, whichever broker leads them. Fails if the store
-/// throttles a request beyond its deadline, because that says nothing about an object.
+/// throttles a request or fails beyond its retries, because that says nothing about an object.
 pub async fn verify_tier(
     node: &Node,
     tier: &Tier,
@@ -58,11 +58,12 @@ pub async fn verify_tier(
     Ok(found)
 }
 
-fn unless_throttled<T, E: std::fmt::Display>(
+fn unless_outage<T, E: std::fmt::Display>(
     result: Result<T, E>,
+    is_outage: fn(&E) -> bool,
 ) -> Result<Result<T, E>, RecoveryError> {
     match result {
-        Err(error) if is_throttling(&error) => Err(RecoveryError::Unavailable(error.to_string())),
+        Err(error) if is_outage(&error) => Err(RecoveryError::Unavailable(error.to_string())),
         result => Ok(result),
     }
 }
@@ -91,8 +92,19 @@ async fn verify(
             verification.pages += 1;
             // As it is in the bucket now.
             tier.reader.cache.forget_page(entry.id).await;
-            let page = unless_throttled(tier.page(entry).await)?;
-            let rebuilt = unless_throttled(rebuild_in(&tier.store, &image, entry).await)?;
+            let page = unless_outage(tier.page(entry).await, |error| {
+                matches!(error, FetchError::Store { .. })
+            })?;
+            let rebuilt = rebuild_in(&tier.store, &image, entry).await;
+            let rebuilt = unless_outage(rebuilt, |error| {
+                matches!(
+                    error,
+                    RebuildError::Store {
+                        source: object_store::Error::Generic { .. },
+                        ..
+                    }
+                )
+            })?;
             match (page, rebuilt) {
                 (Ok(page), Ok(rebuilt)) => {
                     for difference in differences(entry, &page, &rebuilt) {
@@ -122,7 +134,7 @@ async fn verify(
         let looks = sizes.map(|(object, end)| check_size(&tier.store, object, end));
         let mut looks = futures::stream::iter(looks).buffer_unordered(AT_A_TIME);
         while let Some(looked) = looks.next().await {
-            if let Err(fault) = unless_throttled(looked)? {
+            if let Err(fault) = unless_outage(looked, ObjectFault::is_outage)? {
                 verification.fault(fault.to_string());
             }
         }
