@@ -1,5 +1,7 @@
 //! Executes the effects of the state machine and of the takeover on the simulated disks and bucket.
 
+mod eviction;
+
 use std::convert::Infallible;
 
 use rand::RngExt;
