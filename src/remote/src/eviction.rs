@@ -470,7 +470,7 @@ impl Evictor<'_> {
             return Ok(0);
         }
         let (tiered, observed) = self.observe(measured.tiered).await;
-        let mut warnings = vec![Some(tier.store_warnings())];
+        let mut warnings = vec![Some(tier.store_warnings(&node.quorum.image()))];
         let mut plan = plan_outage_eviction(measured.disk, outage, &warnings, &observed);
         if plan.as_ref().is_ok_and(BTreeMap::is_empty) {
             return Ok(0);
@@ -505,11 +505,10 @@ impl Evictor<'_> {
                 .collect();
             commit_evictions(node, &requests).await?;
             // A warning may have arrived during the commit.
+            let image = node.quorum.image();
             let store_id = tier.uploader.store_id.as_deref();
             if copies == Copies::Unconfirmed
-                && let Some(obstacle) = tier
-                    .store_warnings()
-                    .obstacle(&node.quorum.image(), store_id)
+                && let Some(obstacle) = tier.store_warnings(&image).obstacle(&image, store_id)
             {
                 return Err(RemoteLogError::EvictionBlocked(obstacle.to_string()));
             }

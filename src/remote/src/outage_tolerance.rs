@@ -155,7 +155,7 @@ impl Tier {
         let log_dirs = &partitions.log_dirs;
         let image = node.quorum.image();
         let store_id = self.uploader.store_id.as_deref();
-        let warning = self.store_warnings().obstacle(&image, store_id);
+        let warning = self.store_warnings(&image).obstacle(&image, store_id);
         let obstacle = (warning.map(|obstacle| obstacle.to_string()))
             .or_else(|| Some(self.require_eviction(&image).err()?.to_string()));
         let forecasts = self.eviction.forecasts();

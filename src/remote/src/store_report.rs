@@ -6,11 +6,12 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
 use strandline_metadata::ClusterImage;
+use strandline_metadata::recovery::Pins;
 use strandline_node::Node;
 use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
@@ -18,12 +19,13 @@ use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_tiering::machine::StoreWarnings;
 use strandline_tiering::remote_copies::read_one_byte;
 use strandline_tiering::store::{Caller, Failing, Failure, RemoteStore};
-use strandline_types::BrokerId;
+use strandline_types::{BrokerId, ObjectKey, ObjectName, parse_bundle_key};
 
 use crate::{OutageTolerance, Tier};
 
 /// Longer than the store client waits before it counts a request as hung.
 const READ_TIMEOUT: Duration = Duration::from_millis(3500);
+const POLL: Duration = Duration::from_millis(50);
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// Of a report that waits for no store.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -33,9 +35,22 @@ const MIN_FAILURES: u32 = 3;
 #[doc(hidden)]
 #[derive(Encode, Decode)]
 pub struct StoreReportRequest {
-    /// Also asks for [`StoreReport::checks`].
     #[n(0)]
-    with_checks: bool,
+    checks: Checks,
+}
+
+/// The stores to which a broker sends a request for its report.
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+enum Checks {
+    /// [`StoreReport::checks`] stays empty.
+    #[n(0)]
+    Omitted,
+    /// The health alone speaks for the other stores.
+    #[n(1)]
+    Failing,
+    #[n(2)]
+    All,
 }
 
 impl PeerRequest for StoreReportRequest {
@@ -70,8 +85,16 @@ pub struct StoreCheck {
 
 impl StoreReportRequest {
     /// For an operator: each broker sends a request to each store.
-    pub const WITH_CHECKS: Self = Self { with_checks: true };
-    pub(crate) const WITHOUT_CHECKS: Self = Self { with_checks: false };
+    pub const WITH_CHECKS: Self = Self {
+        checks: Checks::All,
+    };
+    /// For a page that refreshes itself: only a store whose reads have failed gets a request.
+    pub const WITH_RECHECKS: Self = Self {
+        checks: Checks::Failing,
+    };
+    pub(crate) const WITHOUT_CHECKS: Self = Self {
+        checks: Checks::Omitted,
+    };
 
     pub async fn serve(
         self,
@@ -83,14 +106,14 @@ impl StoreReportRequest {
             return Ok(StoreReport::default());
         };
         let image = node.quorum.image();
-        let stores = tier.store.all().filter(|_| self.with_checks);
+        let stores = tier.store.all().filter(|_| self.checks != Checks::Omitted);
         let checks: Vec<_> = stores
-            .map(|(id, store)| tier.check_store(id, store, &image))
+            .map(|(id, store)| tier.check_store(id, store, &image, self.checks))
             .collect();
         Ok(StoreReport {
             checks: join_all(checks).await,
             disks: tier.outage_tolerances(node, partitions),
-            warnings: tier.store_warnings(),
+            warnings: tier.store_warnings(&image),
         })
     }
 
@@ -100,10 +123,10 @@ impl StoreReportRequest {
         peers: &BrokerConnections,
         image: &ClusterImage,
     ) -> Vec<(BrokerId, Result<StoreReport, PeerError>)> {
-        let deadline = if self.with_checks {
-            CHECK_DEADLINE
-        } else {
+        let deadline = if self.checks == Checks::Omitted {
             DEADLINE
+        } else {
+            CHECK_DEADLINE
         };
         let ids: Vec<_> = image.live_brokers().map(|broker| broker.id).collect();
         let requests = ids
@@ -117,27 +140,87 @@ fn is_lasting(failing: &Failing) -> bool {
     failing.failures >= MIN_FAILURES || matches!(failing.last, Failure::Hung | Failure::Denied)
 }
 
+fn lasting_read_failure(store: &RemoteStore) -> Option<Failure> {
+    let failing = store.health().failing_reads.filter(is_lasting)?;
+    Some(failing.last)
+}
+
+/// Whether an object should exist. A read that races with retention or a merge misses one that should not.
+fn is_needed(image: &ClusterImage, pins: &Pins<'_>, store_id: Option<&str>, key: &str) -> bool {
+    let Some(parsed) = ObjectKey::parse(key) else {
+        return parse_bundle_key(key).is_none_or(|id| image.bundle(id).is_some());
+    };
+    let partition = parsed.partition;
+    let object = ObjectName {
+        store: store_id.map(str::to_owned),
+        key: key.to_owned(),
+    };
+    let is_held = image
+        .remote_log(partition)
+        .is_some_and(|log| log.holds(&parsed));
+    (is_held && image.partition(partition).is_some())
+        || pins.holds_object(partition.topic_id, &object)
+}
+
 impl Tier {
     /// Whether reads keep failing or hang in the store that uploads go to.
     pub(crate) fn reads_fail(&self) -> bool {
         let store = self.store.named(self.uploader.store_id.as_deref());
-        let failing = store.and_then(|store| store.health().failing_reads);
-        failing.as_ref().is_some_and(is_lasting)
+        store.and_then(lasting_read_failure).is_some()
     }
 
     /// Of all stores, because a segment may lie in any of them.
-    pub(crate) fn store_warnings(&self) -> StoreWarnings {
+    pub(crate) fn store_warnings(&self, image: &ClusterImage) -> StoreWarnings {
         let mut warnings = StoreWarnings {
             has_faulty_object: self.eviction.has_faulty_copies(),
             ..StoreWarnings::default()
         };
-        for (_, store) in self.store.all() {
+        for (id, store) in self.store.all() {
             let health = store.health();
-            warnings.has_faulty_object |= health.has_missed_object;
+            warnings.has_faulty_object |= health.lacks_bucket;
+            if !health.missing_keys.is_empty() {
+                let pins = Pins::of(image);
+                let mut missing = health.missing_keys.iter();
+                warnings.has_faulty_object |= missing.any(|key| is_needed(image, &pins, id, key));
+            }
             warnings.has_denied |= health.has_denied;
             warnings.has_other_owner |= store.is_refused();
         }
         warnings
+    }
+
+    /// The reason why reads from a store fail.
+    async fn test_reads(
+        &self,
+        id: Option<&str>,
+        store: &RemoteStore,
+        image: &Arc<ClusterImage>,
+    ) -> Option<String> {
+        let began = Instant::now();
+        let failed_before = lasting_read_failure(store).is_some();
+        let reading = self.spawn(Caller::Consumer.scope({
+            let store = store.clone();
+            let id = id.map(str::to_owned);
+            let image = image.clone();
+            async move { read_one_byte(&store, id.as_deref(), &image).await }
+        }));
+        match tokio::time::timeout(READ_TIMEOUT, reading).await {
+            Ok(Ok(Ok(()))) => {}
+            Ok(Ok(Err(error))) => return Some(error.to_string()),
+            Ok(Err(_)) => return Some("the broker is stopping".to_owned()),
+            Err(_) => {
+                let failure = lasting_read_failure(store).unwrap_or(Failure::Hung);
+                return Some(format!("the store {failure}"));
+            }
+        }
+        // The success has reset the health, although the reads of other objects may still fail.
+        while failed_before && began.elapsed() < READ_TIMEOUT {
+            if let Some(failure) = lasting_read_failure(store) {
+                return Some(format!("the store {failure} for some objects"));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        None
     }
 
     async fn check_store(
@@ -145,24 +228,14 @@ impl Tier {
         id: Option<&str>,
         store: &RemoteStore,
         image: &Arc<ClusterImage>,
+        checks: Checks,
     ) -> StoreCheck {
-        let reading = self.spawn(Caller::Consumer.scope({
-            let store = store.clone();
-            let id = id.map(str::to_owned);
-            let image = image.clone();
-            async move { read_one_byte(&store, id.as_deref(), &image).await }
-        }));
-        let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
-        let health = store.health();
-        let read_fault = match read {
-            Ok(Ok(Ok(()))) => None,
-            Ok(Ok(Err(error))) => Some(error.to_string()),
-            Ok(Err(_)) => Some("the broker is stopping".to_owned()),
-            Err(_) => {
-                let failure = health.failing_reads.map_or(Failure::Hung, |f| f.last);
-                Some(format!("the store {failure}"))
-            }
+        let read_fault = if checks == Checks::All || lasting_read_failure(store).is_some() {
+            self.test_reads(id, store, image).await
+        } else {
+            None
         };
+        let health = store.health();
         let other_fault = || {
             let failing = health.failing.filter(is_lasting)?;
             let seconds = failing.since.elapsed().as_secs();

@@ -144,6 +144,26 @@ impl Site {
         found.unwrap_or_else(|error| panic!("{error}: {page}"));
     }
 
+    /// A consumer of the new topic `gone` meets a missing object.
+    async fn miss_an_object(&self) {
+        let leader = self.cluster.create_in_sync("gone", &TIERED).await;
+        let mut client = self.cluster.client(leader).await;
+        produce(&mut client, "gone", 1000, 200).await;
+        offloaded(&mut client, "gone").await;
+        let id = topic_id(&mut self.cluster.connection(leader).await, "gone").await;
+        let folder = format!("/{}/", strandline_types::TopicId(id));
+        let keys = self.s3.keys();
+        let first = keys
+            .iter()
+            .find(|key| key.contains(&folder) && key.ends_with(".log"));
+        self.s3
+            .remove(first.unwrap_or_else(|| panic!("{folder}: {keys:?}")));
+        let fetched = client
+            .fetch("gone", 0, 0, 1000, Duration::from_secs(5))
+            .await;
+        assert!(!fetched.is_ok_and(|records| !records.is_empty()));
+    }
+
     /// Frees the disks, compares the records of `t`, and stops the brokers.
     async fn finish(mut self) {
         self.set_reserve("0").await;
@@ -255,22 +275,7 @@ async fn a_store_that_fails_only_writes_still_confirms_each_eviction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_object_prevents_eviction_on_every_broker() {
     let site = Site::start(&[DURING_OUTAGE]).await;
-    let leader = site.cluster.create_in_sync("gone", &TIERED).await;
-    let mut client = site.cluster.client(leader).await;
-    produce(&mut client, "gone", 1000, 200).await;
-    offloaded(&mut client, "gone").await;
-    let id = topic_id(&mut site.cluster.connection(leader).await, "gone").await;
-    let folder = format!("/{}/", strandline_types::TopicId(id));
-    let keys = site.s3.keys();
-    let first = keys
-        .iter()
-        .find(|key| key.contains(&folder) && key.ends_with(".log"));
-    site.s3
-        .remove(first.unwrap_or_else(|| panic!("{folder}: {keys:?}")));
-    let fetched = client
-        .fetch("gone", 0, 0, 1000, Duration::from_secs(5))
-        .await;
-    assert!(!fetched.is_ok_and(|records| !records.is_empty()));
+    site.miss_an_object().await;
     let missing = "the store has reported a missing or faulty object";
     let disks = site.disks_with(missing, |disk| disk.obstacle.as_deref() == Some(missing));
     assert!(
@@ -290,12 +295,22 @@ async fn a_missing_object_prevents_eviction_on_every_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_denial_prevents_eviction_also_when_an_outage_follows() {
     let site = Site::start(&[DURING_OUTAGE]).await;
-    site.s3.accept_only("another");
+    site.s3
+        .inject("GET", "segments", u32::MAX, Fault::Forbidden);
     let denied = "the store has denied a request";
     site.disks_with(denied, |disk| disk.obstacle.as_deref() == Some(denied))
         .await;
+    // A change of the retention makes a broker read the marker, which the store allows.
+    let reads = site.s3.count("GET", MARKER);
+    assert!(
+        site.alter("--topic t --add-config retention.ms=999999999999")
+            .await
+    );
+    eventually("the marker is read", || async {
+        (site.s3.count("GET", MARKER) > reads).then_some(())
+    })
+    .await;
     site.fail(Fault::SlowDown);
-    site.s3.accept_any();
     site.set_reserve(FULL).await;
     site.expect_no_eviction(&format!("nothing is evicted, because {denied}"))
         .await;
@@ -407,4 +422,47 @@ async fn the_first_status_after_reads_begin_to_fail_names_the_store_and_the_brok
     assert!(!stores.checked[0].working.contains(&3), "{stores:#?}");
     assert!(stores.disks.iter().all(|disk| disk.broker != 3));
     site.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_object_that_the_quorum_has_released_prevents_nothing() {
+    let site = Site::start(&[DURING_OUTAGE]).await;
+    site.miss_an_object().await;
+    site.disks_with("an obstacle", |disk| disk.obstacle.is_some())
+        .await;
+    crate::delete_topic(&site.cluster.address(1), "gone").await;
+    site.disks_with("no obstacle", |disk| disk.obstacle.is_none())
+        .await;
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_failing_reads_of_objects_that_it_does_not_test() {
+    let site = Site::start(&[]).await;
+    let leader = site.cluster.create_in_sync("remote", &TIERED).await;
+    let mut client = site.cluster.client(leader).await;
+    produce(&mut client, "remote", 1000, 200).await;
+    offloaded(&mut client, "remote").await;
+    let first_segments = format!("/{:020}-", 0);
+    site.s3
+        .inject("GET", &first_segments, u32::MAX, Fault::SlowDown);
+    let consuming = async {
+        for _ in 0..usize::MAX {
+            let _ = client
+                .fetch("remote", 0, 0, 1000, Duration::from_millis(500))
+                .await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let shown = site.report_with("the failing reads", |report| {
+        let mut problems = report.status.problems.iter();
+        problems.any(|problem| problem.contains(&format!("on broker(s) {leader}: ")))
+    });
+    tokio::select! {
+        () = consuming => panic!("the consumer has ended"),
+        report = shown => assert_eq!(report.status.health, ClusterHealth::Unavailable),
+    }
+    site.s3.heal();
+    site.until_healthy().await;
+    site.finish().await;
 }

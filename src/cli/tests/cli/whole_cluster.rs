@@ -159,7 +159,7 @@ async fn the_cluster_status_shows_a_failing_store_in_its_text_and_its_exit_statu
     let store = format!("s3://cold/prefix ({})", s3.endpoint());
     let (_, text) = eventually("the cluster is healthy", healthy);
     assert!(
-        text.contains(&format!("{store} works on broker(s) 1\n")),
+        text.contains(&format!("{store} serves reads on broker(s) 1\n")),
         "{text}"
     );
     assert!(

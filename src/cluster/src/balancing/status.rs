@@ -95,14 +95,20 @@ pub struct VoterStatus {
 }
 
 impl Balancer {
+    /// Sends no request to a store that is not known to fail, so a caller may poll.
     pub async fn status(&self) -> ClusterStatus {
-        self.cluster_report().await.status
+        self.report_with(StoreReportRequest::WITH_RECHECKS)
+            .await
+            .status
     }
 
     #[doc(hidden)]
     pub async fn cluster_report(&self) -> ClusterReport {
+        self.report_with(StoreReportRequest::WITH_CHECKS).await
+    }
+
+    async fn report_with(&self, request: StoreReportRequest) -> ClusterReport {
         let image = self.node.quorum.image();
-        let request = StoreReportRequest::WITH_CHECKS;
         let (quorum, reports, store_reports) = tokio::join!(
             self.node.quorum.describe(),
             self.reports(&image),

@@ -119,7 +119,7 @@ fn print_stores(stores: Option<&ClusterStores>) {
     for status in &stores.checked {
         let working = list(status.working.iter().copied());
         let failing = list(status.failing.iter().map(|fault| fault.broker));
-        let states = [("fails", failing), ("works", working)].into_iter();
+        let states = [("fails", failing), ("serves reads", working)].into_iter();
         let states: Vec<_> = states
             .filter(|(_, ids)| !ids.is_empty())
             .map(|(state, ids)| format!("{state} on broker(s) {ids}"))
