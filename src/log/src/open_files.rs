@@ -128,7 +128,7 @@ fn note_open(slot: &Arc<Slot>) {
     // A close can wait for its disk, so files and slots are dropped after the lock.
     let (mut files, mut slots) = (Vec::new(), Vec::new());
     let mut open = OPEN.lock();
-    open.push_back(Arc::downgrade(slot));
+    push(&mut open, slot);
     let limit = LIMIT.load(Ordering::Acquire);
     // Each is looked at twice at most: the first look may find that it was used.
     for _ in 0..open.len().saturating_mul(2) {
@@ -151,6 +151,18 @@ fn note_open(slot: &Arc<Slot>) {
         slots.push(slot);
     }
     drop(open);
+}
+
+/// The entry of a dropped file keeps its slot allocated, and the limit may be hundreds of millions.
+/// So such entries leave before the queue grows.
+fn push(open: &mut VecDeque<Weak<Slot>>, slot: &Arc<Slot>) {
+    if open.len() == open.capacity() {
+        open.retain(|other| other.strong_count() > 0);
+        let live = open.len();
+        open.shrink_to(2 * live);
+        open.reserve(live);
+    }
+    open.push_back(Arc::downgrade(slot));
 }
 
 #[cfg(test)]
@@ -186,6 +198,19 @@ mod tests {
         other.keep_open().unwrap();
         std::fs::remove_file(&path).unwrap();
         other.get().unwrap().write_all_at(b"two", 0).unwrap();
+    }
+
+    #[test]
+    fn files_that_were_dropped_take_no_memory() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut open = VecDeque::new();
+        let lasting = create(&directory.path().join("lasting"));
+        push(&mut open, &lasting.slot);
+        for _ in 0..1000 {
+            push(&mut open, &create(&directory.path().join("passing")).slot);
+        }
+        assert!(open.capacity() < 100, "{}", open.capacity());
+        assert!(std::ptr::eq(open[0].as_ptr(), Arc::as_ptr(&lasting.slot)));
     }
 
     /// The other tests of this process run meanwhile, and must not notice.

@@ -149,6 +149,11 @@ impl History {
         step.total.absorb(total);
     }
 
+    /// Nobody can ask for a deleted topic. Its traffic stays in the broker's total.
+    pub fn retain_topics(&mut self, exists: impl Fn(TopicId) -> bool) {
+        self.topics.retain(|id, _| exists(*id));
+    }
+
     /// [`STEPS`] steps, the last of which contains `now_ms`.
     pub fn report(&self, now_ms: u64, topic: Option<TopicId>) -> Vec<Option<Rates>> {
         let rates_of = |number: u64| {
@@ -190,6 +195,20 @@ mod tests {
             ..Amounts::default()
         };
         topics.map(|number| (topic(number), amounts)).collect()
+    }
+
+    #[test]
+    fn a_deleted_topic_frees_its_ring_and_stays_in_the_total() {
+        let mut history = History::new(START_MS);
+        let now_ms = START_MS + 1000;
+        history.record(now_ms, active(0..100, 5));
+        history.retain_topics(|id| id == topic(7));
+        assert_eq!(history.topics.len(), 1);
+        assert_eq!(
+            last(&history, now_ms, Some(topic(7)), 1),
+            [Some((5.0, 5.0))]
+        );
+        assert_eq!(last(&history, now_ms, None, 1), [Some((500.0, 500.0))]);
     }
 
     /// The bytes in and the upload lag of the last steps.

@@ -103,10 +103,9 @@ impl Task for TrafficSampler {
                 amounts.entry(topic.id).or_default().copy_lag_bytes += bytes;
             }
         }
-        self.traffic
-            .history
-            .lock()
-            .record(self.traffic.time_ms(), amounts);
+        let mut history = self.traffic.history.lock();
+        history.record(self.traffic.time_ms(), amounts);
+        history.retain_topics(|id| image.topic_by_id(id).is_some());
         Ok(())
     }
 }
