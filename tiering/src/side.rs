@@ -22,6 +22,8 @@ use thiserror::Error;
 
 use crate::crc32c;
 use crate::upload::PART_BYTES;
+#[doc(hidden)]
+pub use head::IndexPlaces;
 pub(crate) use head::{Head, head_bytes};
 pub(crate) use index::{ChunkRange, SegmentIndex};
 pub use keys::{KeyHash, SegmentKeys, decode_keys};

@@ -1,26 +1,89 @@
-//! Look-up of the offset for a timestamp over both tiers: the cold one up to where the local log begins, then the local
-//! one.
+//! Lookup of the offset for a timestamp over both tiers: the remote segments up to where the local log
+//! begins, then the local log.
 //!
-//! The answer is the record that a scan from the log start would find first. The log start may lie inside a batch, in
-//! either tier.
+//! The result is the record that a scan from the log start would find first. The log start may lie inside a batch, in
+//! either tier. Read next: `remote.rs`, and `src/remote/src/time_lookup` for the search within a segment.
+
+mod remote;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use strandline_log::{FoundTimestamp, LeaderEpochs, LogError, LogView};
+use strandline_log::{FoundTimestamp, LogError, LogView};
+use strandline_metadata::RemoteLogImage;
+use strandline_metadata::config::keys;
 use strandline_replica::partition::Partition;
-use strandline_types::{LeaderEpoch, Offset, RemoteLogSegmentMetadata, TimestampMs};
+use strandline_types::{NO_TIMESTAMP, Offset, RemoteLogSegmentMetadata, TimestampMs};
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::{BatchHeader, Records};
 
 use super::Call;
-use super::fetch::remote_error;
-use strandline_remote::Tier;
+use remote::RemoteSearch;
 
 /// Offset, timestamp and the epoch that wrote the record.
 pub type OffsetAndTimestamp = (i64, i64, i32);
 pub const NOTHING: OffsetAndTimestamp = (-1, -1, -1);
+/// A response leaves a tenth of the timeout early, and at most so much.
+const MAX_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
+
+/// The places in which a lookup may search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// The local log, the metadata, and the results of earlier lookups.
+    Broker,
+    /// Also the object store.
+    Store,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LookupError {
+    Failed(ErrorCode),
+    /// The lookup must be repeated with [`Reach::Store`].
+    NeedsStore,
+}
+
+impl LookupError {
+    /// A lookup that still needs the store at its response has run out of time.
+    pub(crate) fn code(self) -> ErrorCode {
+        match self {
+            Self::Failed(code) => code,
+            Self::NeedsStore => ErrorCode::RequestTimedOut,
+        }
+    }
+}
+
+impl From<ErrorCode> for LookupError {
+    fn from(code: ErrorCode) -> Self {
+        Self::Failed(code)
+    }
+}
+
+/// Runs lookups for a request that `began` then, until its timeout or until its client leaves. A
+/// `timeout_ms` of 0 names none. Dropping the lookups ends their GETs.
+pub(crate) async fn within_timeout<T>(
+    call: &Call,
+    timeout_ms: i32,
+    began: Instant,
+    lookups: impl Future<Output = T>,
+) -> Option<T> {
+    let key = keys::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS;
+    let default_ms = call.services.node.config().number_of(key);
+    let wait = store_wait(timeout_ms, default_ms).saturating_sub(began.elapsed());
+    let lookups = call.peer.ended().run_until_cancelled(lookups);
+    tokio::time::timeout(wait, lookups).await.ok().flatten()
+}
+
+/// Kafka uses the request's timeout, which versions before 10 lack, or else the setting. Java's
+/// consumer names its own `request.timeout.ms`, and would miss a response at the end of that time.
+fn store_wait(timeout_ms: i32, default_ms: i64) -> Duration {
+    let ms = if timeout_ms > 0 {
+        i64::from(timeout_ms)
+    } else {
+        default_ms
+    };
+    let timeout = Duration::from_millis(ms.max(0) as u64);
+    timeout.saturating_sub((timeout / 10).min(MAX_TIMEOUT_MARGIN))
+}
 
 /// The first record at or above a timestamp, below `limit`.
 pub async fn find_timestamp(
@@ -29,23 +92,19 @@ pub async fn find_timestamp(
     view: &Arc<LogView>,
     at: TimestampMs,
     limit: Offset,
-) -> Result<OffsetAndTimestamp, ErrorCode> {
-    if let Some(tier) = &call.services.tier {
-        // Where the largest timestamp is not known, the segment is searched.
-        let is_older = |s: &RemoteLogSegmentMetadata| (0..at).contains(&s.max_timestamp_ms);
-        for entry in cold_entries(call, partition, view) {
-            if is_older(&entry) {
-                continue;
+    reach: Reach,
+) -> Result<OffsetAndTimestamp, LookupError> {
+    let log = call.image().remote_log(partition.id()).cloned();
+    if let Some((tier, log)) = call.services.tier.as_ref().zip(log) {
+        let mut search = RemoteSearch::new(call, tier, view, reach);
+        let mut earlier_ms = NO_TIMESTAMP;
+        for entry in remote_entries(&log, view) {
+            if !is_older(entry, at)
+                && let Some(found) = search.first_from(entry, at, earlier_ms).await?
+            {
+                return Ok(found);
             }
-            for segment in segments_of(tier, &entry).await? {
-                if is_older(&segment) {
-                    continue;
-                }
-                let cold = ColdSegment::new(call, tier, &segment, view);
-                if let Some(found) = cold.first_at_or_above(at).await? {
-                    return Ok(found);
-                }
-            }
+            earlier_ms = entry.max_timestamp_ms;
         }
     }
     let (searching, start) = (view.clone(), view.local_log_start_offset);
@@ -62,73 +121,53 @@ pub async fn find_max_timestamp(
     partition: &Arc<Partition>,
     view: &Arc<LogView>,
     limit: Offset,
-) -> Result<OffsetAndTimestamp, ErrorCode> {
+    reach: Reach,
+) -> Result<OffsetAndTimestamp, LookupError> {
     let (searching, start) = (view.clone(), view.local_log_start_offset);
     let local = off_reactor(call, partition, move || {
         searching.find_max_timestamp(start, limit)
     })
     .await?;
     let mut best = found_locally(view, local);
-    let Some(tier) = &call.services.tier else {
+    let log = call.image().remote_log(partition.id()).cloned();
+    let Some((tier, log)) = call.services.tier.as_ref().zip(log) else {
         return Ok(best);
     };
-    // All cold records come before all local ones, so of equal timestamps the cold one wins.
-    let is_older = |s: &RemoteLogSegmentMetadata, best: OffsetAndTimestamp| {
-        (0..best.1).contains(&s.max_timestamp_ms)
-    };
-    let mut entries = cold_entries(call, partition, view);
+    let mut search = RemoteSearch::new(call, tier, view, reach);
+    let mut entries = remote_entries(&log, view);
     entries.sort_by_key(|s| Reverse(s.max_timestamp_ms));
     for entry in entries {
-        if is_older(&entry, best) {
-            continue;
-        }
-        let mut segments = segments_of(tier, &entry).await?;
-        segments.sort_by_key(|s| Reverse(s.max_timestamp_ms));
-        for segment in segments {
-            if is_older(&segment, best) {
-                continue;
-            }
-            let found = ColdSegment::new(call, tier, &segment, view)
-                .largest()
-                .await?;
-            if let Some(found) = found
-                && (found.1, Reverse(found.0)) > (best.1, Reverse(best.0))
-            {
-                best = found;
-            }
+        if !is_beaten(entry, best) {
+            best = later_of(best, search.largest(entry).await?);
         }
     }
     Ok(best)
 }
 
-/// The segments of an entry of the cold tier; those of a page are read.
-async fn segments_of(
-    tier: &Tier,
-    entry: &RemoteLogSegmentMetadata,
-) -> Result<Vec<RemoteLogSegmentMetadata>, ErrorCode> {
-    let segments = tier.segments_of(entry).await;
-    segments.map_err(|error| {
-        if let Some(suppressed) = tier.read_failed(entry.partition) {
-            tracing::warn!(page = %entry.id, %error, suppressed, "a lookup by timestamp failed in remote storage");
-        }
-        remote_error(&error)
-    })
+/// Of equal timestamps the lower offset wins, so an entry behind the best record must exceed it.
+fn is_beaten(entry: &RemoteLogSegmentMetadata, best: OffsetAndTimestamp) -> bool {
+    let is_behind = entry.base_offset > best.0;
+    is_older(entry, best.1.saturating_add(i64::from(is_behind)))
 }
 
-/// The entries of the cold tier with records between the log start and the local log, in order.
-fn cold_entries(
-    call: &Call,
-    partition: &Partition,
+fn later_of(best: OffsetAndTimestamp, found: Option<OffsetAndTimestamp>) -> OffsetAndTimestamp {
+    let later = found.filter(|found| (found.1, Reverse(found.0)) > (best.1, Reverse(best.0)));
+    later.unwrap_or(best)
+}
+
+/// Whether all records of an entry are older than `at`. Where the largest timestamp is not known, the entry is searched.
+fn is_older(entry: &RemoteLogSegmentMetadata, at: TimestampMs) -> bool {
+    entry.is_gap() || (0..at).contains(&entry.max_timestamp_ms)
+}
+
+/// The entries with records between the log start and the local log, in order.
+fn remote_entries<'a>(
+    log: &'a RemoteLogImage,
     view: &LogView,
-) -> Vec<RemoteLogSegmentMetadata> {
-    let image = call.image();
-    let Some(log) = image.remote_log(partition.id()) else {
-        return Vec::new();
-    };
-    let cold = view.log_start_offset..view.local_log_start_offset;
+) -> Vec<&'a RemoteLogSegmentMetadata> {
+    let remote = view.log_start_offset..view.local_log_start_offset;
     log.readable()
-        .filter(|s| s.end_offset > cold.start && s.base_offset < cold.end)
-        .cloned()
+        .filter(|s| !remote.is_empty() && s.end_offset > remote.start && s.base_offset < remote.end)
         .collect()
 }
 
@@ -165,122 +204,21 @@ fn found_locally(view: &LogView, found: Option<FoundTimestamp>) -> OffsetAndTime
     })
 }
 
-/// A remote segment, as far as it lies between the log start and the local log.
-struct ColdSegment<'a> {
-    call: &'a Call,
-    tier: &'a Tier,
-    segment: &'a RemoteLogSegmentMetadata,
-    start: Offset,
-    end: Offset,
-    /// The leader's: records of another history do not count.
-    lineage: &'a LeaderEpochs,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl<'a> ColdSegment<'a> {
-    fn new(
-        call: &'a Call,
-        tier: &'a Tier,
-        segment: &'a RemoteLogSegmentMetadata,
-        view: &'a LogView,
-    ) -> Self {
-        Self {
-            call,
-            tier,
-            segment,
-            start: view.log_start_offset,
-            end: view.local_log_start_offset.min(segment.end_offset),
-            lineage: &view.epochs,
+    #[test]
+    fn the_wait_for_the_store_ends_before_the_timeout_of_the_request_or_of_the_broker() {
+        for (timeout_ms, default_ms, wait_ms) in [
+            (30_000, 5, 29_000),
+            (1000, 30_000, 900),
+            (0, 2000, 1800),
+            (-1, 30_000, 29_000),
+            (0, i64::MAX, i64::MAX as u64 - 1000),
+        ] {
+            let wait = store_wait(timeout_ms, default_ms);
+            assert_eq!(wait, Duration::from_millis(wait_ms));
         }
     }
-
-    async fn first_at_or_above(
-        &self,
-        at: TimestampMs,
-    ) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
-        let mut from = self.start;
-        // A batch may have its timestamp in records below the log start; the search then continues behind the batch.
-        while let Some(batch) = self.batch(at, from).await? {
-            let is_first = move |record: OffsetAndTimestamp, found: Option<_>| {
-                found.is_none() && record.1 >= at
-            };
-            if let Some(found) = self.choose(batch.clone(), None, is_first).await? {
-                return Ok(Some(found));
-            }
-            from = next_offset(&batch)?;
-        }
-        Ok(None)
-    }
-
-    async fn largest(&self) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
-        if self.segment.max_timestamp_ms >= 0 {
-            let known = self
-                .first_at_or_above(self.segment.max_timestamp_ms)
-                .await?;
-            if known.is_some() {
-                return Ok(known);
-            }
-        }
-        // The record with the largest timestamp is below the log start. Look at each batch whose timestamps exceed the
-        // best so far.
-        let (mut from, mut best) = (self.start, None::<OffsetAndTimestamp>);
-        loop {
-            let above = best.map_or(0, |b| b.1.saturating_add(1));
-            let Some(batch) = self.batch(above, from).await? else {
-                return Ok(best);
-            };
-            let is_later = |record: OffsetAndTimestamp, best: Option<OffsetAndTimestamp>| {
-                record.1 >= 0 && best.is_none_or(|b| record.1 > b.1)
-            };
-            best = self.choose(batch.clone(), best, is_later).await?;
-            from = next_offset(&batch)?;
-        }
-    }
-
-    /// The first batch with records from `from` on that may have one at or above `at`.
-    async fn batch(&self, at: TimestampMs, from: Offset) -> Result<Option<Bytes>, ErrorCode> {
-        if from >= self.end {
-            return Ok(None);
-        }
-        let batch = self.tier.find_timestamp(self.segment, at, from).await;
-        batch.map_err(|error| {
-            if let Some(suppressed) = self.tier.read_failed(self.segment.partition) {
-                tracing::warn!(segment = %self.segment.id, %error, suppressed, "a lookup by timestamp failed in remote storage");
-            }
-            remote_error(&error)
-        })
-    }
-
-    /// Of the records of a batch that count, each one that `is_better` replaces `chosen`.
-    async fn choose(
-        &self,
-        batch: Bytes,
-        mut chosen: Option<OffsetAndTimestamp>,
-        is_better: impl Fn(OffsetAndTimestamp, Option<OffsetAndTimestamp>) -> bool + Send + 'static,
-    ) -> Result<Option<OffsetAndTimestamp>, ErrorCode> {
-        let offsets = self.start..self.end;
-        let lineage = self.lineage.clone();
-        let walk = move || {
-            let header = BatchHeader::decode(&batch).map_err(|_| ErrorCode::CorruptMessage)?;
-            let mut records =
-                Records::new(header, &batch).map_err(|_| ErrorCode::CorruptMessage)?;
-            let epoch = LeaderEpoch(header.partition_leader_epoch);
-            while let Some(record) = records.next_view().map_err(|_| ErrorCode::CorruptMessage)? {
-                let counts = offsets.contains(&record.offset)
-                    && lineage.epoch_of(record.offset) == Some(epoch);
-                let found = (record.offset, record.timestamp, epoch.0);
-                if counts && is_better(found, chosen) {
-                    chosen = Some(found);
-                }
-            }
-            Ok(chosen)
-        };
-        let lookups = &self.call.lanes().timestamp_lookups;
-        let walked = lookups.run(&self.call.peer, walk).await;
-        walked.unwrap_or(Err(ErrorCode::UnknownServerError))
-    }
-}
-
-fn next_offset(batch: &[u8]) -> Result<Offset, ErrorCode> {
-    let header = BatchHeader::decode(batch).map_err(|_| ErrorCode::CorruptMessage)?;
-    Ok(header.end_offset())
 }

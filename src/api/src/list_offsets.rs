@@ -1,8 +1,13 @@
 //! `ListOffsets` with every special timestamp, and `OffsetForLeaderEpoch`, over both tiers.
+//!
+//! A request first resolves every partition that needs no store. The other partitions then search
+//! remote storage side by side, until the request's timeout (KIP-1075) or until the client leaves.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Instant;
 
+use futures::{FutureExt, StreamExt};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{
@@ -13,6 +18,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use strandline_log::LogView;
 use strandline_metadata::ClusterImage;
+use strandline_node::lanes::REMOTE_LOOKUPS;
 use strandline_replica::cleaner::CleaningRequest;
 use strandline_replica::partition::Partition;
 use strandline_replica::{Freshness, LeaderClaim};
@@ -28,7 +34,10 @@ use strandline_wire::special_timestamp::{
 };
 
 use super::Call;
-use super::by_timestamp::{NOTHING, OffsetAndTimestamp, find_max_timestamp, find_timestamp};
+use super::by_timestamp::{
+    LookupError, NOTHING, OffsetAndTimestamp, Reach, find_max_timestamp, find_timestamp,
+    within_timeout,
+};
 use super::fetch::check_epoch;
 use super::look_up::{find_led, topic_key};
 
@@ -69,6 +78,7 @@ fn find_confirmed(
 }
 
 pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::ListOffsetsResponse {
+    let began = Instant::now();
     let mut claims = Vec::new();
     for topic in &request.topics {
         let asked = topic
@@ -83,45 +93,86 @@ pub async fn list_offsets(call: &Call, request: m::ListOffsetsRequest) -> m::Lis
         .leadership
         .unconfirmed(claims, Freshness::Leased)
         .await;
-    let mut topics = Vec::with_capacity(request.topics.len());
-    // Kafka's answer has no place for a topic without partitions.
-    for topic in request
-        .topics
-        .into_iter()
-        .filter(|t| !t.partitions.is_empty())
-    {
+    let isolation = request.isolation_level;
+    let mut results = Vec::new();
+    let mut remote = Vec::new();
+    for topic in &request.topics {
         let key = topic_key(&topic.name);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in topic.partitions {
-            let answer =
-                ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
+        for asked in &topic.partitions {
             let found = if asked.timestamp == FIRST_DIRTY && request.replica_id.0 >= 0 {
-                find_first_dirty(call, &topic.name, &asked)
+                find_first_dirty(call, &topic.name, asked).map_err(LookupError::from)
             } else {
-                find_offset(call, &key, &asked, request.isolation_level, &stale).await
+                find_offset(call, &key, asked, isolation, &stale, Reach::Broker).await
             };
-            partitions.push(match found {
-                Ok((offset, timestamp, epoch)) => {
-                    let answer = answer.with_offset(offset).with_timestamp(timestamp);
-                    if call.version >= 4 {
-                        answer.with_leader_epoch(epoch)
-                    } else {
-                        answer
-                    }
-                }
-                Err(code) => answer
-                    .with_error_code(code.code())
-                    .with_offset(-1)
-                    .with_timestamp(-1),
+            if found == Err(LookupError::NeedsStore) {
+                remote.push((results.len(), &topic.name, asked));
+            }
+            results.push(found);
+        }
+    }
+    if !remote.is_empty() {
+        let searching = search_store(call, &remote, isolation, &stale, &mut results).boxed();
+        // The partitions that are left keep `NeedsStore`.
+        within_timeout(call, request.timeout_ms, began, searching).await;
+    }
+    let mut results = results.into_iter();
+    // Kafka's answer has no place for a topic without partitions.
+    let topics = request.topics.into_iter();
+    let topics = topics.filter(|t| !t.partitions.is_empty()).map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut results);
+        let partitions = partitions.map(|(asked, found)| response_of(call, asked, found));
+        ListOffsetsTopicResponse::default()
+            .with_partitions(partitions.collect())
+            .with_name(topic.name)
+    });
+    m::ListOffsetsResponse::default().with_topics(topics.collect())
+}
+
+/// Each requested partition comes with its place in `results`.
+async fn search_store(
+    call: &Call,
+    requested: &[(usize, &m::TopicName, &ListOffsetsPartition)],
+    isolation: i8,
+    stale: &Stale,
+    results: &mut [Result<OffsetAndTimestamp, LookupError>],
+) {
+    let mut waiting = requested.iter();
+    let mut running = futures::stream::FuturesUnordered::new();
+    loop {
+        // Further lookups would only take memory while they wait for the client's turns.
+        while running.len() < REMOTE_LOOKUPS
+            && let Some(&(place, topic, asked)) = waiting.next()
+        {
+            running.push(async move {
+                let key = topic_key(topic);
+                let finding = find_offset(call, &key, asked, isolation, stale, Reach::Store);
+                (place, finding.await)
             });
         }
-        topics.push(
-            ListOffsetsTopicResponse::default()
-                .with_name(topic.name)
-                .with_partitions(partitions),
-        );
+        let Some((place, found)) = running.next().await else {
+            return;
+        };
+        if let Some(result) = results.get_mut(place) {
+            *result = found;
+        }
     }
-    m::ListOffsetsResponse::default().with_topics(topics)
+}
+
+fn response_of(
+    call: &Call,
+    asked: &ListOffsetsPartition,
+    found: Result<OffsetAndTimestamp, LookupError>,
+) -> ListOffsetsPartitionResponse {
+    let (code, (offset, timestamp, epoch)) = match found {
+        Ok(found) => (ErrorCode::None, found),
+        Err(error) => (error.code(), NOTHING),
+    };
+    ListOffsetsPartitionResponse::default()
+        .with_partition_index(asked.partition_index)
+        .with_error_code(code.code())
+        .with_offset(offset)
+        .with_timestamp(timestamp)
+        .with_leader_epoch(if call.version >= 4 { epoch } else { -1 })
 }
 
 /// Answers the log cleaner of another replica.
@@ -152,13 +203,14 @@ async fn find_offset(
     asked: &ListOffsetsPartition,
     isolation: i8,
     stale: &Stale,
-) -> Result<OffsetAndTimestamp, ErrorCode> {
+    reach: Reach,
+) -> Result<OffsetAndTimestamp, LookupError> {
     if asked.timestamp < 0 && !is_known(asked.timestamp, call.version) {
-        return Err(ErrorCode::UnsupportedVersion);
+        return Err(ErrorCode::UnsupportedVersion.into());
     }
     let partition = find_confirmed(call, topic, asked.partition_index, stale)?;
     check_epoch(asked.current_leader_epoch, partition.leader_epoch().0)?;
-    lookup(call, &partition, asked.timestamp, isolation).await
+    lookup(call, &partition, asked.timestamp, isolation, reach).await
 }
 
 /// Whether a version of the request has a special timestamp.
@@ -191,7 +243,8 @@ async fn lookup(
     partition: &Arc<Partition>,
     timestamp: i64,
     isolation: i8,
-) -> Result<OffsetAndTimestamp, ErrorCode> {
+    reach: Reach,
+) -> Result<OffsetAndTimestamp, LookupError> {
     let view = partition.view();
     let epoch_of = |offset: i64| view.epochs.epoch_of(offset).map_or(-1, |e| e.0);
     let limit = if isolation == READ_COMMITTED {
@@ -208,12 +261,12 @@ async fn lookup(
         EARLIEST | EARLIEST_LOCAL | LATEST_TIERED | EARLIEST_PENDING_UPLOAD
     );
     if needs_end && !partition.knows_its_end(&view) {
-        return Err(ErrorCode::OffsetNotAvailable);
+        return Err(ErrorCode::OffsetNotAvailable.into());
     }
     match timestamp {
         LATEST => Ok((limit, -1, partition.leader_epoch().0)),
         EARLIEST if is_start_released(&image, partition.id(), &view) => {
-            Err(ErrorCode::OffsetNotAvailable)
+            Err(ErrorCode::OffsetNotAvailable.into())
         }
         EARLIEST => Ok((view.log_start_offset, -1, epoch_of(view.log_start_offset))),
         EARLIEST_LOCAL => {
@@ -228,9 +281,9 @@ async fn lookup(
             Ok((offset, -1, epoch_of(offset)))
         }
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(NOTHING),
-        MAX_TIMESTAMP => find_max_timestamp(call, partition, &view, limit).await,
-        at if at >= 0 => find_timestamp(call, partition, &view, at, limit).await,
-        _ => Err(ErrorCode::InvalidRequest),
+        MAX_TIMESTAMP => find_max_timestamp(call, partition, &view, limit, reach).await,
+        at if at >= 0 => find_timestamp(call, partition, &view, at, limit, reach).await,
+        _ => Err(ErrorCode::InvalidRequest.into()),
     }
 }
 

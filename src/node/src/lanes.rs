@@ -15,6 +15,8 @@ use crate::security::peer::Peer;
 
 /// A lane is reported as full from so many waiting requests for each turn.
 const FULL_QUEUE: usize = 16;
+/// The turns of one client in [`Lanes::remote_lookups`].
+pub const REMOTE_LOOKUPS: usize = 128;
 
 pub struct Lanes {
     /// Compressed batches of a few megabytes, which overtake the large ones.
@@ -23,6 +25,10 @@ pub struct Lanes {
     pub large_batches: Lane,
     /// Lookups by timestamp, which read and decompress batches.
     pub timestamp_lookups: Lane,
+    /// Partitions that a lookup by timestamp searches in remote storage, each with one GET at a time.
+    pub remote_lookups: Lane,
+    /// The lookups that need whole chunks, or more than a chunk's worth of one batch.
+    pub remote_large_lookups: Lane,
     /// Regular expressions and pushes of client metrics.
     pub parsing: Lane,
     /// Commands for the controller. The brokers' own commands wait only for those that have a turn.
@@ -38,6 +44,9 @@ impl Default for Lanes {
             medium_batches: Lane::new("medium-batches", codecs, codecs),
             large_batches: Lane::new("large-batches", codecs, codecs),
             timestamp_lookups: Lane::new("timestamp-lookups", 4, 2),
+            remote_lookups: Lane::new("remote-lookups", 2 * REMOTE_LOOKUPS, REMOTE_LOOKUPS)
+                .with_reserve(64, 4),
+            remote_large_lookups: Lane::new("remote-large-lookups", 32, 16).with_reserve(16, 1),
             parsing: Lane::new("parsing", 2, 1),
             metadata_changes: Lane::new("metadata-changes", 4, 2),
             long_requests: Lane::new("long-requests", codecs, codecs),
@@ -51,6 +60,8 @@ impl Lanes {
             &self.medium_batches,
             &self.large_batches,
             &self.timestamp_lookups,
+            &self.remote_lookups,
+            &self.remote_large_lookups,
             &self.parsing,
             &self.metadata_changes,
             &self.long_requests,
@@ -63,6 +74,7 @@ pub struct Lane {
     name: &'static str,
     turns: usize,
     slots: FairSlots,
+    reserve: Option<FairSlots>,
     used: Arc<AtomicUsize>,
     /// Requests that have a turn or wait for one.
     requests: Arc<AtomicUsize>,
@@ -95,9 +107,18 @@ impl Lane {
             name,
             turns,
             slots: FairSlots::new(turns, turns_of_a_client),
+            reserve: None,
             used: Arc::default(),
             requests: Arc::default(),
         }
+    }
+
+    /// Adds turns of which a client gets only a few. Where a turn may last as long as an object
+    /// hangs, two clients must not be able to hold all of them.
+    fn with_reserve(mut self, turns: usize, turns_of_a_client: usize) -> Self {
+        self.turns += turns;
+        self.reserve = Some(FairSlots::new(turns, turns_of_a_client));
+        self
     }
 
     pub fn has_free_turn(&self) -> bool {
@@ -107,7 +128,15 @@ impl Lane {
     /// Cancel safe.
     pub async fn take(&self, peer: &Peer) -> Turn {
         let request = Counted::new(&self.requests);
-        let slot = self.slots.take(peer.client_name()).await;
+        let taking = self.slots.take(peer.client_name());
+        let slot = match &self.reserve {
+            None => taking.await,
+            Some(reserve) => tokio::select! {
+                biased;
+                slot = taking => slot,
+                slot = reserve.take(peer.client_name()) => slot,
+            },
+        };
         Turn {
             _counted: [request, Counted::new(&self.used)],
             _slot: slot,

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `upload` | runs each partition's state machine: uploads, bundles, retention, a takeover |
 //! | `read` | connects the remote read path to the broker, and names the file of each step |
+//! | `time_lookup` | finds the batch of a timestamp in a remote segment with a few small GETs |
 //! | `eviction` | frees a filling log directory |
 //! | `store_report`, `outage_tolerance` | tell whether the stores work, and how long an outage each disk can last |
 //! | `bootstrap` | lets a new replica start after the uploaded segments |
@@ -48,6 +49,7 @@ pub mod status;
 mod store_report;
 mod switched_off;
 mod tier;
+mod time_lookup;
 mod upload;
 pub mod usage;
 
@@ -83,6 +85,8 @@ pub use reconciler::{Reconciler, take_over_partitions};
 #[doc(hidden)]
 pub use store_report::{StoreCheck, StoreReport, StoreReportRequest};
 pub use tier::Tier;
+#[doc(hidden)]
+pub use time_lookup::{LargeTurn, LookupKey, LookupResults, RangeLookup};
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;
 

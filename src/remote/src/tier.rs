@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::relay_stats::RelayStats;
 use crate::status::TierStatus;
+use crate::time_lookup::LookupResults;
 use crate::upload::copy_slots::CopySlots;
 use crate::{compaction, eviction};
 use strandline_node::runtime::background_threads::BackgroundThreads;
@@ -46,6 +47,8 @@ pub struct Tier {
     pub failed_steps: AtomicU64,
     pub rewrites: compaction::RewriteStats,
     pub relay: RelayStats,
+    #[doc(hidden)]
+    pub lookup_results: LookupResults,
     /// Held while a bundle is written.
     pub(crate) bundle_turn: tokio::sync::Mutex<()>,
     read_throttle: Arc<Throttle>,
@@ -133,6 +136,7 @@ impl Tier {
             failed_steps: AtomicU64::new(0),
             rewrites: compaction::RewriteStats::default(),
             relay: RelayStats::default(),
+            lookup_results: LookupResults::default(),
             bundle_turn: tokio::sync::Mutex::default(),
             read_throttle: reads,
             copy_slots: CopySlots::new(config.number_of(COPIERS)),

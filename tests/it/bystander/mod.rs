@@ -24,6 +24,7 @@ mod response_memory;
 mod slow_parts;
 mod storage;
 mod tables;
+mod time_seeks;
 mod unread_responses;
 
 use strandline_tests::{Bystander, TestBroker};

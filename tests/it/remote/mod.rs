@@ -32,4 +32,4 @@ pub(crate) mod store_proofs;
 pub(crate) mod tier_by_default;
 pub(crate) mod tiering_disabled;
 pub(crate) mod tiers;
-mod time_seeks;
+pub(crate) mod time_seeks;

@@ -1,9 +1,11 @@
 //! The front of a side object, which has the sections that readers need. The key hashes behind it can be
 //! larger than the records.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
-use super::{SectionKind, SideObject, section_table};
+use super::{SectionEntry, SectionKind, SideObject, section_table};
 use crate::{combine_crc32c, crc32c};
 
 /// Enough for the indexes at the default `index.interval.bytes`.
@@ -21,16 +23,7 @@ pub(crate) enum Head {
 impl Head {
     /// `None` if the bytes are not the front of the object with the recorded CRC.
     pub fn decode(front: &Bytes, wanted_crc: u32) -> Option<Self> {
-        let mut table = section_table(front)?;
-        // The table has no CRC of its own. Together with those of the sections, it must give the object's.
-        let table_crc = crc32c(front.get(..table.first()?.range.start)?);
-        let filled = table.iter().filter(|entry| !entry.range.is_empty());
-        if filled.fold(table_crc, |crc, entry| {
-            combine_crc32c(crc, entry.crc, entry.range.len() as u64)
-        }) != wanted_crc
-        {
-            return None;
-        }
+        let mut table = checked_table(front, wanted_crc)?;
         table.retain(|entry| {
             entry.kind <= SectionKind::ChunkChecksums as u32
                 || entry.kind == SectionKind::AbortedTransactions as u32
@@ -42,6 +35,46 @@ impl Head {
                 .map(Self::Complete),
         }
     }
+}
+
+/// The places of the indexes in a side object, for a lookup that reads only parts of them.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct IndexPlaces {
+    pub offsets: Range<u64>,
+    pub times: Range<u64>,
+    /// The front has the whole time index, and its CRC holds.
+    pub are_times_checked: bool,
+}
+
+impl IndexPlaces {
+    /// `None` if the bytes are not the front of the object with the recorded CRC. Also `None` if the
+    /// indexes may be copies of local files, whose entries follow no exact rule (ADR 21).
+    pub fn decode(front: &[u8], wanted_crc: u32) -> Option<Self> {
+        let table = checked_table(front, wanted_crc)?;
+        let section = |kind: SectionKind| table.iter().find(|entry| entry.kind == kind as u32);
+        // Both sections are younger than the derived indexes.
+        section(SectionKind::Segment).or(section(SectionKind::TopicName))?;
+        let place = |entry: &SectionEntry| entry.range.start as u64..entry.range.end as u64;
+        let times = section(SectionKind::TimeIndex)?;
+        let bytes = front.get(times.range.clone());
+        Some(Self {
+            offsets: place(section(SectionKind::OffsetIndex)?),
+            times: place(times),
+            are_times_checked: bytes.is_some_and(|bytes| crc32c(bytes) == times.crc),
+        })
+    }
+}
+
+/// The table has no CRC of its own. Together with those of the sections, it must give the object's.
+fn checked_table(front: &[u8], wanted_crc: u32) -> Option<Vec<SectionEntry>> {
+    let table = section_table(front)?;
+    let table_crc = crc32c(front.get(..table.first()?.range.start)?);
+    let filled = table.iter().filter(|entry| !entry.range.is_empty());
+    let crc = filled.fold(table_crc, |crc, entry| {
+        combine_crc32c(crc, entry.crc, entry.range.len() as u64)
+    });
+    (crc == wanted_crc).then_some(table)
 }
 
 #[cfg(test)]

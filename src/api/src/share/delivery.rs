@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::acknowledge::readable;
 use super::reading::{REMOTE_BYTES, ReadRequest, read, remote_records};
 use crate::Call;
-use crate::by_timestamp::find_timestamp;
+use crate::by_timestamp::{LookupError, Reach, find_timestamp, within_timeout};
 use crate::fetch::{RemoteReads, reader_id};
 use strandline_coordinator_runtime::groups::ShareFetchConfig;
 use strandline_coordinator_runtime::share::LedShare;
@@ -384,8 +384,13 @@ impl Delivery<'_> {
             OffsetReset::Latest => Ok(view.high_watermark),
             OffsetReset::ByDuration { ms } => {
                 let since = now_ms().saturating_sub(ms).max(0);
-                let (offset, _, _) =
-                    find_timestamp(self.call, partition, view, since, view.high_watermark).await?;
+                let end = view.high_watermark;
+                let finding = find_timestamp(self.call, partition, view, since, end, Reach::Store);
+                let began = std::time::Instant::now();
+                let found = within_timeout(self.call, 0, began, Box::pin(finding)).await;
+                // As for a remote read that fails, the member fetches again.
+                let found = found.ok_or(ErrorCode::KafkaStorageError)?;
+                let (offset, _, _) = found.map_err(LookupError::code)?;
                 Ok(if offset < 0 {
                     view.high_watermark
                 } else {

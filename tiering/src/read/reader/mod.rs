@@ -150,6 +150,7 @@ impl RemoteReader {
     }
 
     /// The bytes of the first batch at or after `from` that may hold a record with `timestamp_ms` or later.
+    /// Reads whole chunks, and ends its requests when it is dropped.
     pub async fn find_timestamp(
         &self,
         segment: &RemoteLogSegmentMetadata,
@@ -159,24 +160,23 @@ impl RemoteReader {
         if segment.is_gap() {
             return Ok(None);
         }
-        let side = self.cache.side_head(segment).await?;
-        let mut open = self.open(segment, &side);
-        let position = open
-            .find_offset(
-                side.offset_for_timestamp(segment.base_offset, timestamp_ms)
-                    .max(from),
-            )
-            .await?;
-        let position = open
-            .find(position, |b| {
-                b.max_timestamp_ms >= timestamp_ms && b.last_offset >= from
-            })
-            .await?;
-        // The object of a truncated segment holds a diverging history beyond the segment's end.
-        let batch = open
-            .batches(position..position + 1, segment.end_offset, 0)
-            .await?;
-        Ok((batch.bytes > 0).then(|| batch.slices.concat().into()))
+        let reader = self.clone();
+        let segment = Arc::new(segment.clone());
+        let lookup = async move {
+            let side = reader.cache.side_head_for_lookup(&segment).await?;
+            let mut open = reader.open(&segment, &side).for_lookup();
+            let first = side.offset_for_timestamp(segment.base_offset, timestamp_ms);
+            let position = open.find_offset(first.max(from)).await?;
+            let is_wanted =
+                |b: &BatchOutline| b.max_timestamp_ms >= timestamp_ms && b.last_offset >= from;
+            let position = open.find(position, is_wanted).await?;
+            // The object of a truncated segment holds a diverging history beyond the segment's end.
+            let batch = open
+                .batches(position..position + 1, segment.end_offset, 0)
+                .await?;
+            Ok((batch.bytes > 0).then(|| batch.slices.concat().into()))
+        };
+        self.cache.run_lookup(lookup).await
     }
 
     fn open(&self, segment: &RemoteLogSegmentMetadata, side: &SideObject) -> OpenSegment {

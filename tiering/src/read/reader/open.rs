@@ -52,6 +52,8 @@ pub(crate) struct OpenSegment {
     pub index: Arc<SegmentIndex>,
     /// By their end positions. The cache may evict a chunk between two of its batches.
     chunks: BTreeMap<u64, (ChunkRange, Load<Bytes>)>,
+    /// Set for a lookup by timestamp: the chunks that it has requested so far, in bytes.
+    looked_up_bytes: Option<u64>,
 }
 
 impl OpenSegment {
@@ -65,7 +67,15 @@ impl OpenSegment {
             segment,
             index,
             chunks: BTreeMap::new(),
+            looked_up_bytes: None,
         }
+    }
+
+    /// Loads only the chunks that are needed, and more as a scan gets long. Dropping the segment
+    /// ends the loads. Poll it on the cache's threads.
+    pub fn for_lookup(mut self) -> Self {
+        self.looked_up_bytes = Some(0);
+        self
     }
 
     pub fn hold(&mut self, loads: Vec<(ChunkRange, Load<Bytes>)>) {
@@ -197,17 +207,7 @@ impl OpenSegment {
         let mut slices = Vec::new();
         while !range.is_empty() {
             if self.held(range.start).is_none() {
-                let cache = &self.reader.cache;
-                let chunks = self
-                    .index
-                    .chunks(
-                        range.start
-                            ..range.start + 1 + LOOKUP_BYTES.saturating_sub(self.index.chunk_bytes),
-                    )
-                    .collect();
-                let loads = cache
-                    .run(cache.look_up(self.segment.clone(), chunks))
-                    .await?;
+                let loads = self.load_from(&range).await?;
                 self.hold(loads);
             }
             let (chunk, load) = self
@@ -219,6 +219,25 @@ impl OpenSegment {
             slices.push(slice);
         }
         Ok(slices)
+    }
+
+    /// Requests the chunk in which `range` begins, and some behind it.
+    async fn load_from(
+        &mut self,
+        range: &Range<u64>,
+    ) -> Result<Vec<(ChunkRange, Load<Bytes>)>, FetchError> {
+        let cache = &self.reader.cache;
+        let max_bytes = 1 + LOOKUP_BYTES.saturating_sub(self.index.chunk_bytes);
+        let wanted_bytes = self.looked_up_bytes.map_or(max_bytes, |so_far| {
+            (range.end - range.start).max(so_far / 4).min(max_bytes)
+        });
+        let chunks = self.index.chunks(range.start..range.start + wanted_bytes);
+        let chunks: Vec<_> = chunks.collect();
+        let Some(so_far) = &mut self.looked_up_bytes else {
+            return cache.run(cache.look_up(self.segment.clone(), chunks)).await;
+        };
+        *so_far += chunks.iter().map(ChunkRange::bytes).sum::<u64>();
+        Ok(cache.request_chunks(&self.segment, chunks))
     }
 
     /// `None` unless the bytes lie in one chunk that has arrived.
