@@ -106,6 +106,8 @@ pub use transaction_index::{
     AbortedTransaction, decode_transaction_index, encode_transaction_index,
 };
 pub use view::LogView;
+#[doc(hidden)]
+pub use write_buffer::write_buffer_bytes;
 
 #[cfg(test)]
 mod border_tests;

@@ -14,7 +14,7 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, ThreadId};
 
@@ -32,6 +32,15 @@ const SEGMENT_BYTES: usize = 128 << 10;
 const DIRECTORY_BYTES: u64 = 32 << 20;
 const SHARE_OF_MEMORY: u64 = 64;
 
+/// The sum of [`Reserved::bytes`] over all directories of the process.
+static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The memory of all write buffers of the process.
+#[doc(hidden)]
+pub fn write_buffer_bytes() -> usize {
+    ALL_BYTES.load(Ordering::Relaxed)
+}
+
 /// The write buffers of one log directory.
 #[derive(Debug)]
 pub(crate) struct WriteBuffers {
@@ -44,6 +53,20 @@ struct Reserved {
     bytes: usize,
     /// Each segment with the capacity of its buffer, by the segment's address.
     segments: HashMap<usize, (Arc<Segment>, usize)>,
+}
+
+impl Reserved {
+    fn set_bytes(&mut self, bytes: usize) {
+        // The difference wraps if it is negative, and so does the sum.
+        ALL_BYTES.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.set_bytes(0);
+    }
 }
 
 impl WriteBuffers {
@@ -80,7 +103,7 @@ impl WriteBuffers {
         if bytes > self.limit_bytes && !is_promised {
             return false;
         }
-        reserved.bytes = bytes;
+        reserved.set_bytes(bytes);
         reserved.segments.insert(key, (segment.clone(), capacity));
         true
     }
@@ -92,7 +115,9 @@ impl WriteBuffers {
     fn release(&self, segment: &Segment) {
         let key = std::ptr::from_ref(segment).addr();
         let mut reserved = self.reserved.lock();
-        reserved.bytes -= reserved.segments.remove(&key).map_or(0, |s| s.1);
+        let released = reserved.segments.remove(&key).map_or(0, |s| s.1);
+        let bytes = reserved.bytes - released;
+        reserved.set_bytes(bytes);
     }
 }
 

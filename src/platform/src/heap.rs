@@ -1,4 +1,5 @@
-//! Keeps glibc's allocator from returning the buffers of large requests to the kernel.
+//! Measures the heap, and keeps glibc's allocator from returning the buffers of large requests to
+//! the kernel.
 //!
 //! glibc trims a heap once twice its mmap threshold is free at the top, and the threshold follows the
 //! largest mapped block that was freed (`M_MMAP_THRESHOLD` in mallopt(3)). With a few requests of
@@ -11,6 +12,18 @@ const BLOCK_BYTES: usize = 4 << 20;
 /// environment sets glibc's thresholds.
 pub fn retain_freed_buffers() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(BLOCK_BYTES)));
+}
+
+/// The resident memory that no file backs: allocations, freed blocks that the allocator keeps,
+/// anonymous mappings and stacks. `None` on other systems than Linux.
+#[doc(hidden)]
+pub fn resident_heap_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))?;
+    let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
 }
 
 #[cfg(all(test, target_os = "linux", target_env = "gnu"))]

@@ -14,6 +14,8 @@ mod portable;
 mod tests;
 
 pub use cgroup::memory_limit;
+#[doc(hidden)]
+pub use heap::resident_heap_bytes;
 pub use heap::retain_freed_buffers;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;

@@ -217,6 +217,12 @@ impl LogStore {
         last.map(|(index, _)| *index)
     }
 
+    /// Estimates the memory of the entries. A tree that is filled in order has half-empty nodes.
+    pub fn heap_bytes(&self) -> u64 {
+        let inner = self.inner.lock();
+        inner.end() + (2 * inner.entries.len() * size_of::<(u64, (Entry, u64))>()) as u64
+    }
+
     /// Whether this member has voted or has ever held an entry.
     pub fn has_history(&self) -> bool {
         self.vote().is_some() || self.last_index().is_some()

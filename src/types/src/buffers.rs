@@ -28,6 +28,12 @@ impl BufferPool {
         }
     }
 
+    /// The memory of the buffers that wait to be used again.
+    #[doc(hidden)]
+    pub fn free_bytes(&self) -> usize {
+        self.free.lock().iter().map(Vec::capacity).sum()
+    }
+
     /// A buffer of at least `length` bytes. The bytes keep the contents of an earlier use.
     pub fn take(&self, length: usize) -> PooledBuffer {
         let pooled = (SMALLEST_BYTES..=self.largest_bytes).contains(&length);

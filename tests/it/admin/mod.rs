@@ -1,6 +1,7 @@
 //! Metrics and readiness.
 
 pub(crate) mod client_telemetry;
+mod heap;
 mod metrics_reference;
 pub(crate) mod monitoring;
 pub(crate) mod readiness;

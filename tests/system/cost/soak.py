@@ -1,20 +1,26 @@
 """An accelerated soak on three nodes: topics, producers and groups come and go, and every resource must level off.
 
+The heap is judged by `strandline_heap_bytes`. Caches and buffers may still be filling. The other pools and the rest must be flat.
+
 Usage: soak.py DIRECTORY      # for MINUTES (60)
 """
 
 import itertools
+import json
 import os
+import re
 import statistics
 import time
 from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
 
-from cluster import INTERVAL, main, measured
-from confluent_kafka import Consumer, Producer
+from cluster import CLIENT, INTERVAL, Cluster, main, measured
+from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from machine import STRANDLINE, Machine, Node, sh
 from proxy import Proxy
-from topics import heap_megabytes
 
+SOURCE = "127.0.0.1:9094"
 PROPERTIES = f"""
 {INTERVAL}=2000
 strandline.remote.restore.point.retention.ms=20000
@@ -36,14 +42,40 @@ transaction.remove.expired.transaction.cleanup.interval.ms=5000
 offsets.retention.minutes=1
 offsets.retention.check.interval.ms=5000
 group.initial.rebalance.delay.ms=0
+share.coordinator.state.topic.num.partitions=1
+broker.rack=zoneNODE
+strandline.relay.min.bytes.per.second=0
+strandline.link.old.bootstrap.servers={SOURCE}
 """
 TIERED = {"remote.storage.enable": "true", "segment.ms": "5000", "local.retention.ms": "5000", "retention.ms": "60000"}
 KINDS = [TIERED, {**TIERED, "cleanup.policy": "compact"}, {"segment.ms": "5000", "retention.ms": "30000"}]
 TOPICS = 20
 SECONDS = 2
+# The last quarter may exceed the higher of the two before it by this factor. The first one is the warm-up.
+TOLERANCE = 1.05
+# A pool of a few hundred kilobytes varies by more than the tolerance.
+POOL_ALLOWANCE_MB = 0.2
+# These pools fill up to their limits by design. The metadata log shrinks only with each snapshot.
+CACHES = re.compile(r" (remote-\S+|read-buffers|write-buffers|uploads|relay|metadata-log) MB$")
+HEAP = re.compile(r'^strandline_heap_bytes\{pool="([^"]+)"\} (\S+)$', re.MULTILINE)
+# The features whose counters must keep rising to the end, by their metrics.
+FEATURES = {
+    "uploads": 'strandline_remote_bytes_total{op="put"',
+    "remote reads": "strandline_remote_cache_misses_total",
+    "the relay": 'strandline_relay_bytes_total{topic="relayed",path="relay',
+    "the link": "strandline_link_copied_bytes_total",
+    "the log cleaner": "strandline_log_cleaner_rounds_total",
+}
+Sample = dict[str, float]
 
 
-def use(cluster, topic, number):
+def http(node: Node, path: str, body: dict[str, object] | None = None) -> str:
+    url = f"http://127.0.0.1:{9640 + node.number}{path}"
+    request = Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
+    return build_opener(ProxyHandler({})).open(request, timeout=60).read().decode()
+
+
+def use(cluster: Cluster, topic: str, number: int) -> None:
     """A producer and a group that never come back."""
     name = f"client{number}"
     producer = Producer({**cluster.client, **({"transactional.id": name} if number % 2 else {"enable.idempotence": True})})
@@ -59,44 +91,102 @@ def use(cluster, topic, number):
     consumer = Consumer({**cluster.client, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic, f"lasting{number % 3}"])
     assert not any(message.error() for message in consumer.consume(30, 60))
+    earlier_ms = int(time.time() * 1000) - 30_000
+    found = consumer.offsets_for_times([TopicPartition("lasting0", partition, earlier_ms) for partition in range(3)], 60)
+    assert all(one.error is None and one.offset >= 0 for one in found), found
     consumer.close()
 
 
-def sample(cluster, proxy):
+class LastingClients:
+    """Producers for the relay and for the link's source, and a member of a share group."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.producers = {"relayed": Producer(cluster.client), "mirrored": Producer({**CLIENT, "bootstrap.servers": SOURCE})}
+        self.member = ShareConsumer({**cluster.client, "group.id": "queue"})
+        self.member.subscribe(["lasting2"])
+        self.shared_records = 0
+
+    def work(self) -> None:
+        for topic, producer in self.producers.items():
+            for partition in range(3):
+                producer.produce(topic, os.urandom(20_000), partition=partition)
+            producer.poll(0)
+        self.shared_records += sum(message.error() is None for message in self.member.poll(0.1))
+
+
+def operate(node: Node) -> None:
+    """The requests of an operator and of the console."""
+    for path in ["/tier/status", "/tier/usage", "/cluster/status", "/links"]:
+        http(node, path)
+    http(node, "/console/api/search", {"topic": "lasting0", "direction": "forward", "limit": 10})
+
+
+def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
+    """The resources that must level off, the named pools, and the counters of the features."""
     points = proxy.objects("restore-points")
-    found = {"bucket MB": sum(proxy.objects().values()) / 1e6, "metadata kB": points[max(points)] / 1e3}
+    flat = {"bucket MB": sum(proxy.objects().values()) / 1e6, "metadata kB": points[max(points)] / 1e3}
+    pools, work = {}, dict.fromkeys(FEATURES, 0.0)
     for node in cluster.nodes:
-        found[f"node {node.number} heap MB"] = heap_megabytes(node)
-        found[f"node {node.number} file descriptors"] = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
-    return found
+        scrape = http(node, "/metrics")
+        heap = {pool: float(value) / 1e6 for pool, value in HEAP.findall(scrape)}
+        flat[f"node {node.number} rest of the heap MB"] = heap.pop("rest")
+        flat[f"node {node.number} file descriptors"] = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
+        pools |= {f"node {node.number} {pool} MB": megabytes for pool, megabytes in heap.items()}
+        for feature, prefix in FEATURES.items():
+            work[feature] += sum(float(line.split()[-1]) for line in scrape.splitlines() if line.startswith(prefix))
+    return flat, pools, work
 
 
-def soak(machine):
+def quarters(samples: list[Sample]) -> dict[str, list[float]]:
+    """The median of each quarter."""
+    length = len(samples) // 4
+    assert length, "the run is too short for four quarters"
+    parts = [samples[start : start + length] for start in range(0, 4 * length, length)]
+    return {name: [statistics.median(one[name] for one in part) for part in parts] for name in samples[0]}
+
+
+def judge(samples: list[tuple[Sample, Sample, Sample]]) -> None:
+    flat, pools, work = (quarters(list(kind)) for kind in zip(*samples, strict=True))
+    for name, medians in (flat | {name: medians for name, medians in pools.items() if max(medians) >= 0.1}).items():
+        measured(f"{name}: {', '.join(f'{median:.1f}' for median in medians)}")
+    unused = [feature for feature, medians in work.items() if medians[3] <= medians[2]]
+    assert not unused, f"not in use at the end: {unused}"
+    rising = [name for name, medians in flat.items() if medians[3] > TOLERANCE * max(medians[1:3])]
+    state = {name: medians for name, medians in pools.items() if not CACHES.search(name)}
+    rising += [name for name, medians in state.items() if medians[3] > TOLERANCE * max(medians[1:3]) + POOL_ALLOWANCE_MB]
+    assert all(min(medians) > 0 for medians in flat.values()), "the pools claim more than the whole heap"
+    assert not rising, f"still rising: {rising}"
+
+
+def soak(machine: Machine) -> None:
     proxy, samples = Proxy(), []
+    source = machine.node(4, "log.retention.check.interval.ms=1000", host="127.0.0.1", voters=(4,)).start()
+    source.create_topic("mirrored", "--partitions 3 --config segment.ms=5000 --config retention.ms=60000")
     cluster = proxy.cluster(machine, 3, PROPERTIES)
-    admin, began = AdminClient(cluster.client), time.monotonic()
+    admin = AdminClient(cluster.client)
 
-    def create(topic, number):
-        admin.create_topics([NewTopic(topic, 3, config=KINDS[number % 3])])[topic].result()
+    def create(topic: str, config: dict[str, str]) -> None:
+        admin.create_topics([NewTopic(topic, 3, config=config)])[topic].result()
 
-    for number in range(3):
-        create(f"lasting{number}", number)
+    for number, kind in enumerate(KINDS):
+        create(f"lasting{number}", kind)
+    create("relayed", {**TIERED, "strandline.relay.enable": "true"})
+    sh(f"{STRANDLINE} link create old --topics mirrored --http 127.0.0.1:9641")
+    lasting, began = LastingClients(cluster), time.monotonic()
     for number in itertools.takewhile(lambda _: time.monotonic() < began + 60 * float(os.environ.get("MINUTES", "60")), itertools.count()):
-        create(f"t{number}", number)
+        create(f"t{number}", KINDS[number % 3])
         use(cluster, f"t{number}", number)
+        lasting.work()
         if number >= TOPICS:
             admin.delete_topics([f"t{number - TOPICS}"])[f"t{number - TOPICS}"].result()
         if number % 5 == 4:
-            samples.append(sample(cluster, proxy))
-            print(f"{time.monotonic() - began:.0f} s", samples[-1], flush=True)
+            operate(cluster.nodes[number % 3])
+            flat, pools, work = sample(cluster, proxy)
+            samples.append((flat, pools, work | {"the share group": lasting.shared_records}))
+            print(f"{time.monotonic() - began:.0f} s", flat, f"all pools: {sum(pools.values()):.1f} MB", flush=True)
         time.sleep(max(0, began + (number + 1) * SECONDS - time.monotonic()))
     measured(f"{number + 1} topics, producers and groups; the medians of each quarter:")
-    length, rising = len(samples) // 4, []
-    for name in samples[0]:
-        quarters = [statistics.median(one[name] for one in samples[start : start + length]) for start in range(0, 4 * length, length)]
-        measured(f"{name}: {', '.join(f'{median:.1f}' for median in quarters)}")
-        rising += [name] if quarters[3] > 1.05 * max(quarters[:3]) else []
-    assert not rising, rising
+    judge(samples)
 
 
 main(soak)

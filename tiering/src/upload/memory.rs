@@ -33,6 +33,11 @@ impl CopyMemory {
         }
     }
 
+    #[doc(hidden)]
+    pub fn reserved_bytes(&self) -> u64 {
+        u64::from(self.all).saturating_sub(self.units.available_permits() as u64) * UNIT_BYTES
+    }
+
     /// Waits until `bytes` may be held. First come, first served.
     #[doc(hidden)]
     pub async fn reserve(&self, bytes: u64) -> MemoryReservation {

@@ -279,6 +279,12 @@ impl Quorum {
         self.node.log.activity().writing_since
     }
 
+    /// Estimates the memory of the metadata log.
+    #[doc(hidden)]
+    pub fn log_heap_bytes(&self) -> u64 {
+        self.node.log.heap_bytes()
+    }
+
     /// The report that this process sends with its heartbeats.
     #[doc(hidden)]
     pub fn slow_disk(&self) -> Option<SlowDisk> {

@@ -31,6 +31,12 @@ enum Corruption {
 }
 
 impl Partition {
+    /// The memory of the free buffers that the reads of all partitions share.
+    #[doc(hidden)]
+    pub fn free_read_buffer_bytes() -> usize {
+        BUFFERS.free_bytes()
+    }
+
     /// Runs a read of this replica's files on a thread of its log directory. Fails with a retriable
     /// error if the read hangs with that directory.
     #[doc(hidden)]

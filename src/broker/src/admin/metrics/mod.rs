@@ -7,6 +7,7 @@ mod connections;
 mod disks;
 mod errors;
 mod groups;
+mod heap;
 mod links;
 mod memory;
 mod page;
@@ -43,7 +44,9 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
     requests::render_disconnects(&mut page, &broker.node.metrics.disconnects);
     security::render(&mut page, broker);
     memory::render(&mut page, &broker.memory, &broker.fetch_sessions);
-    pools::render(&mut page, &broker.node.pools().unwrap_or_default());
+    let shared = broker.node.pools().unwrap_or_default();
+    pools::render(&mut page, &shared);
+    heap::render(&mut page, broker, &shared);
     partitions::render(&mut page, broker, &partitions);
     disks::render(&mut page, broker, &partitions);
     cleaning::render(&mut page, cleaner);
@@ -71,6 +74,7 @@ pub fn render_controller(quorum: &Quorum) -> String {
     let mut page = Page::default();
     quorum::render(&mut page, quorum);
     disks::render_controller(&mut page, quorum);
+    heap::render_controller(&mut page, quorum);
     process::render(&mut page);
     page.into_text()
 }
