@@ -374,3 +374,47 @@ async fn a_follower_that_rejects_cached_bytes_makes_the_leader_repair_them() {
         cluster.stop_all().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_a_corrupt_epoch_makes_truncate_does_not_lead_without_the_batch() {
+    crate::expected_errors::allow_corrupt_log();
+    let mut cluster = TestCluster::start(3, &[("min.insync.replicas", "2")]).await;
+    cluster.create_on("t", &[1, 2]).await;
+    let written = produce(&mut cluster.client(1).await, "t", 30, 200).await;
+    let checkpoint = cluster.path(2).join("log/replication-offset-checkpoint");
+    eventually("the follower knows that all is committed", || async {
+        let text = fs::read_to_string(&checkpoint).ok()?;
+        text.contains("t 0 30").then_some(())
+    })
+    .await;
+    // Both replicas stay eligible.
+    cluster.stop(2).await;
+    cluster.stop(1).await;
+    let [first, second] = [1, 2].map(|id| cluster.path(id).join(format!("log/t-0/{:020}.log", 0)));
+    let intact = fs::read(&first).unwrap();
+    let last_batch = split_batches(&intact).last().unwrap().unwrap().0;
+    let mut bytes = intact.clone();
+    // The epoch keeps the order of epochs. No follower accepts it, so the batch stays missing.
+    bytes[last_batch + 15] ^= 64;
+    fs::write(&first, bytes).unwrap();
+    cluster.resume(1).await;
+    cluster.wait_for("t", "1 leads", |p| p.leader == 1).await;
+    cluster.resume(2).await;
+    eventually("the follower has truncated", || async {
+        (fs::metadata(&second).unwrap().len() == last_batch as u64).then_some(())
+    })
+    .await;
+
+    cluster.stop(1).await;
+    eventually("the follower has resigned", || async {
+        let image = cluster.quorum(3).image();
+        let offline = &image.topic("t")?.partitions[&0].offline_replicas;
+        offline.iter().any(|id| id.0 == 2).then_some(())
+    })
+    .await;
+    cluster.resume(1).await;
+    cluster.wait_for("t", "1 leads", |p| p.leader == 1).await;
+    let mut client = cluster.client(1).await;
+    assert_eq!(read_all(&mut client, "t", 0).await, written);
+    cluster.stop_all().await;
+}

@@ -59,8 +59,12 @@ impl Resynchroniser {
                 compacted_end: compacted_end(&owned.handle),
             };
             let epoch_end = |epoch| log.epochs().end_offset_for(epoch, end);
-            let Truncation::To(to) = plan_truncation(follower, point, leaders_log_start, epoch_end)
-            else {
+            let truncation = plan_truncation(follower, point, leaders_log_start, epoch_end);
+            if let Some(state) = state {
+                let partition = &owned.handle;
+                partition.note_truncation(state.partition_epoch, follower, truncation);
+            }
+            let Truncation::To(to) = truncation else {
                 return Ok(Truncated::MustRestart);
             };
             if owned.change_log(|log| log.truncate(to))? {

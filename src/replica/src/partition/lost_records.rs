@@ -8,17 +8,23 @@
 //! name leaves the checkpoints before the new directory is made, and returns with the next
 //! checkpoint.
 //!
+//! A follower is in the same position if it truncates committed records while it can be elected
+//! cleanly. No checksum covers a batch's epoch, so a corrupt one can feign a divergence.
+//!
 //! A corrupt flush journal may have lost records above the checkpoint, up to an unknown offset. Its
 //! replicas are *suspect* until they have been in sync with a leader or have passed their
 //! `probation`. A checkpoint of their own lists them meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use strandline_metadata::PartitionImage;
+use strandline_replication::fetch::{TruncatingFollower, Truncation};
 use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
+
+use super::handle::Partition;
 
 /// The last leader epoch and the end offset of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,9 +43,18 @@ struct Comparison {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct LostRecords {
+struct Loss {
     /// The committed end that the replica has lost; 0 if none is known.
-    committed_end: AtomicI64,
+    committed_end: Offset,
+    /// Metadata of an earlier partition epoch say nothing about this loss.
+    partition_epoch: i32,
+    /// The replica has been in the ISR since the loss, so being there proves no recovery.
+    has_stayed_in_sync: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LostRecords {
+    loss: Mutex<Loss>,
     is_suspect: AtomicBool,
     /// `Some` during a probation.
     comparison: Mutex<Option<Comparison>>,
@@ -55,14 +70,14 @@ impl LostRecords {
     pub fn detect(&self, checkpointed: Offset, log_end_offset: Offset) -> bool {
         let is_short = log_end_offset < checkpointed;
         if is_short {
-            self.committed_end.store(checkpointed, Ordering::Release);
+            self.loss.lock().committed_end = checkpointed;
         }
         is_short
     }
 
     /// The offset that the log must reach before the replica leads.
     pub fn committed_end(&self) -> Offset {
-        self.committed_end.load(Ordering::Acquire)
+        self.loss.lock().committed_end
     }
 
     pub fn suspect(&self) {
@@ -127,9 +142,118 @@ impl LostRecords {
         self.has_resigned.store(false, Ordering::Release);
     }
 
-    /// The replica is in sync with a leader, or leads.
+    /// Notes metadata in which this replica does not lead.
+    pub fn note_isr(&self, partition_epoch: i32, is_in_sync: bool) {
+        if is_in_sync {
+            self.is_suspect.store(false, Ordering::Release);
+        }
+        let mut loss = self.loss.lock();
+        if partition_epoch >= loss.partition_epoch {
+            loss.has_stayed_in_sync &= is_in_sync;
+            if is_in_sync && !loss.has_stayed_in_sync {
+                *loss = Loss::default();
+            }
+        }
+    }
+
+    /// The replica leads.
     pub fn forget(&self) {
         self.is_suspect.store(false, Ordering::Release);
-        self.committed_end.store(0, Ordering::Release);
+        *self.loss.lock() = Loss::default();
+    }
+
+    /// Returns whether a replica that can be elected cleanly is about to lose committed records.
+    fn note_truncation(
+        &self,
+        partition_epoch: i32,
+        follower: TruncatingFollower,
+        truncation: Truncation,
+        high_watermark: Offset,
+    ) -> bool {
+        let keeps_committed = matches!(truncation, Truncation::To(to) if to >= high_watermark);
+        let loses = !keeps_committed && (follower.is_in_sync || follower.is_eligible);
+        if loses {
+            let mut loss = self.loss.lock();
+            *loss = Loss {
+                committed_end: loss.committed_end.max(high_watermark),
+                partition_epoch,
+                has_stayed_in_sync: follower.is_in_sync,
+            };
+        }
+        loses
+    }
+}
+
+impl Partition {
+    /// Precedes a follower's truncation. `follower` is according to the metadata of `partition_epoch`.
+    pub(crate) fn note_truncation(
+        &self,
+        partition_epoch: i32,
+        follower: TruncatingFollower,
+        truncation: Truncation,
+    ) {
+        let high_watermark = self.view().high_watermark;
+        let lost = &self.lost_records;
+        if lost.note_truncation(partition_epoch, follower, truncation, high_watermark) {
+            tracing::warn!(partition = %self.topic_partition, high_watermark, "the leader's epochs contradict committed records; the replica resigns if it is elected before it has copied them again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_replication::fetch::LogRange;
+
+    use super::*;
+
+    /// Truncates a log whose high watermark is 10, in the partition epoch 5.
+    fn truncated(is_in_sync: bool, is_eligible: bool, truncation: Truncation) -> LostRecords {
+        let log = LogRange {
+            log_start_offset: 0,
+            local_log_start_offset: 0,
+            log_end_offset: 12,
+        };
+        let follower = TruncatingFollower {
+            log,
+            is_in_sync,
+            is_eligible,
+            compacted_end: 0,
+        };
+        let lost = LostRecords::default();
+        lost.note_truncation(5, follower, truncation, 10);
+        lost
+    }
+
+    #[test]
+    fn only_an_electable_replica_that_truncates_committed_records_has_lost_them() {
+        for (is_in_sync, is_eligible, truncation, committed_end) in [
+            (true, false, Truncation::To(10), 0),
+            (false, false, Truncation::To(9), 0),
+            (false, true, Truncation::To(9), 10),
+            (false, true, Truncation::Fully, 10),
+            (true, false, Truncation::To(9), 10),
+        ] {
+            let lost = truncated(is_in_sync, is_eligible, truncation);
+            assert_eq!(lost.committed_end(), committed_end, "{truncation:?}");
+        }
+    }
+
+    #[test]
+    fn a_loss_ends_only_when_the_replica_joins_the_isr_after_the_truncation() {
+        // Each history has partition epochs, and whether the replica is in their ISR.
+        let histories = [
+            (true, &[(5, true), (6, true)][..], 10),
+            (true, &[(4, false), (5, true)], 10),
+            (true, &[(6, false), (7, true)], 0),
+            (false, &[(4, true), (5, false)], 10),
+            (false, &[(6, true)], 0),
+        ];
+        for (was_in_sync, history, committed_end) in histories {
+            let lost = truncated(was_in_sync, !was_in_sync, Truncation::To(9));
+            for (partition_epoch, is_in_sync) in history {
+                lost.note_isr(*partition_epoch, *is_in_sync);
+            }
+            assert_eq!(lost.committed_end(), committed_end, "{history:?}");
+        }
     }
 }

@@ -284,8 +284,11 @@ impl PartitionManager {
                 }
                 let old_state = old_topic.and_then(|t| t.partitions.get(number));
                 if brokers_changed || old_state.is_none_or(|old| !Arc::ptr_eq(old, state)) {
-                    if state.isr.contains(&self.node_id) && state.leader != Some(self.node_id) {
-                        known.lost_records.forget();
+                    if state.leader != Some(self.node_id) {
+                        let is_in_sync = state.isr.contains(&self.node_id);
+                        known
+                            .lost_records
+                            .note_isr(state.partition_epoch, is_in_sync);
                     }
                     to_assign.push((known.clone(), self.assignment(&image, known, state)));
                 }
