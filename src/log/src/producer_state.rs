@@ -1,7 +1,7 @@
 //! The producers of one partition (KIP-98): the sequence numbers of the last five batches of each, and its open transaction.
 //!
-//! A snapshot holds one batch per producer, as Kafka's does (`snapshot.rs`); the others come back by replaying the batches
-//! behind it, which is why opening a log replays its last segment. A truncation takes batches back and replays nothing, as
+//! A snapshot (`snapshot.rs`) holds these batches for the producers that have written last, and one batch for each other.
+//! Opening a log replays the batches behind a snapshot. A truncation takes batches back and replays nothing, as
 //! long as it leaves one batch of each producer and no transaction has begun or ended behind it.
 //!
 //! `transactions.rs` has the rules of transactions, and the last stable offset; `admission.rs` decides which batches a leader takes.

@@ -1,18 +1,24 @@
-//! Kafka's `.snapshot` file: one entry per producer, with its last batch and its open transaction.
+//! Kafka's `.snapshot` file: an entry for each producer, with its last batch and its open transaction.
+//!
+//! Entries for a producer's earlier batches precede that entry, so that a retry of any batch in flight is
+//! recognised. Kafka and older releases keep only the last entry of a producer.
 
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
 use bytes::{Buf, BufMut, BytesMut};
+use strandline_types::Offset;
 use strandline_wire::batch::crc32c;
 
-use super::{Batch, Producer, ProducerState};
+use super::{BATCHES_KEPT, Batch, Producer, ProducerState};
 use crate::checkpoint::write_atomically;
 use crate::error::LogError;
 
 const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_ENTRY_BYTES: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
+/// Only so many producers, which have written last, get entries for their earlier batches.
+const RECENT_PRODUCERS: usize = 1000;
 /// An empty file beside snapshots that lack expired producers. Without it, such a producer would
 /// have to begin at sequence 0 after a restart, and that error is fatal to librdkafka.
 pub(crate) const EXPIRED_MARKER: &str = "producers-expired.tmp";
@@ -37,24 +43,48 @@ impl ProducerState {
         let mut out = BytesMut::with_capacity(10 + self.producers.len() * SNAPSHOT_ENTRY_BYTES);
         out.put_i16(SNAPSHOT_VERSION);
         out.put_u32(0);
-        out.put_i32(self.producers.len() as i32);
+        out.put_i32(0);
         let mut ids: Vec<_> = self.producers.keys().copied().collect();
         ids.sort_unstable();
+        let recent_from = self.start_of_recent_producers();
         for id in ids {
             let producer = &self.producers[&id];
-            let last = producer.batches.back();
-            out.put_i64(id);
-            out.put_i16(producer.epoch);
-            out.put_i32(last.map_or(-1, |b| b.last_sequence));
-            out.put_i64(last.map_or(-1, |b| b.last_offset));
-            out.put_i32(last.map_or(0, |b| b.offset_delta));
-            out.put_i64(producer.last_timestamp_ms);
-            out.put_i32(producer.coordinator_epoch);
-            out.put_i64(producer.current_transaction_first_offset.unwrap_or(-1));
+            let mut put = |batch: Option<&Batch>, timestamp_ms| {
+                out.put_i64(id);
+                out.put_i16(producer.epoch);
+                out.put_i32(batch.map_or(-1, |b| b.last_sequence));
+                out.put_i64(batch.map_or(-1, |b| b.last_offset));
+                out.put_i32(batch.map_or(0, |b| b.offset_delta));
+                out.put_i64(timestamp_ms);
+                out.put_i32(producer.coordinator_epoch);
+                out.put_i64(producer.current_transaction_first_offset.unwrap_or(-1));
+            };
+            let mut batches = producer.batches.iter();
+            let last = batches.next_back();
+            if last.is_some_and(|last| last.last_offset >= recent_from) {
+                // A coordinator's batches have no sequence, and are never retried.
+                for batch in batches.filter(|batch| batch.last_sequence >= 0) {
+                    put(Some(batch), batch.timestamp_ms);
+                }
+            }
+            put(last, producer.last_timestamp_ms);
         }
+        let count = ((out.len() - 10) / SNAPSHOT_ENTRY_BYTES) as i32;
+        out[6..10].copy_from_slice(&count.to_be_bytes());
         let crc = crc32c(&out[6..]);
         out[2..6].copy_from_slice(&crc.to_be_bytes());
         out
+    }
+
+    /// The lowest last offset among the [`RECENT_PRODUCERS`] that have several batches.
+    fn start_of_recent_producers(&self) -> Offset {
+        let several = self.producers.values().filter(|p| p.batches.len() > 1);
+        let last = several.filter_map(|producer| Some(producer.batches.back()?.last_offset));
+        let mut offsets: Vec<_> = last.collect();
+        match offsets.len().checked_sub(RECENT_PRODUCERS) {
+            Some(older) => *offsets.select_nth_unstable(older).1,
+            None => Offset::MIN,
+        }
     }
 }
 
@@ -109,11 +139,19 @@ pub fn decode_snapshot(bytes: &[u8]) -> Option<ProducerState> {
         let first = entries.get_i64();
         // A coordinator's batch has no sequence, and its offset.
         let is_batch = batch.last_sequence >= 0 || batch.last_offset >= 0;
+        let precedes = |earlier: &Producer| {
+            earlier.epoch == epoch
+                && earlier.last_offset < batch.last_offset
+                && earlier.batches.len() < BATCHES_KEPT
+        };
+        let earlier = state.producers.remove(&id).filter(precedes);
+        let mut batches = earlier.map_or_else(VecDeque::new, |earlier| earlier.batches);
+        if is_batch {
+            batches.reserve_exact(1);
+            batches.push_back(batch);
+        }
         let producer = Producer {
-            batches: is_batch
-                .then_some(batch)
-                .into_iter()
-                .collect::<VecDeque<_>>(),
+            batches,
             is_whole: false,
             coordinator_epoch,
             current_transaction_first_offset: (first >= 0).then_some(first),

@@ -77,7 +77,7 @@ fn what_is_taken_back_was_never_there_unless_more_than_is_known_goes() {
             "{left} of {batches}"
         );
         if known {
-            assert_eq!(state.encode(), written(left).encode());
+            assert!(state.active().eq(written(left).active()));
             assert_eq!(state.check(&header(0, left, 1, 0), false), Ok(()));
         }
     }
@@ -85,8 +85,43 @@ fn what_is_taken_back_was_never_there_unless_more_than_is_known_goes() {
     of_an_epoch.update(&header(1, 0, 1, 1), None);
     assert!(!of_an_epoch.take_back(1), "the epoch before is not known");
     let mut read = decode_snapshot(&written(3).encode()).unwrap();
-    assert!(read.clone().take_back(3));
-    assert!(!read.take_back(2), "a snapshot knows the last batch");
+    assert!(read.clone().take_back(1));
+    assert!(!read.take_back(0), "a snapshot may lack earlier batches");
+}
+
+#[test]
+fn a_snapshot_has_the_last_five_batches_of_the_producers_that_have_written_last() {
+    let batch = |producer_id: i64, sequence: i32| BatchHeader {
+        producer_id,
+        ..header(0, sequence, 1, producer_id * 10 + i64::from(sequence))
+    };
+    let mut state = ProducerState::default();
+    for producer_id in 0..1001 {
+        for sequence in 0..8 {
+            state.update(&batch(producer_id, sequence), None);
+        }
+    }
+    let bytes = state.encode();
+    let read = decode_snapshot(&bytes).unwrap();
+    assert_eq!(read.encode(), bytes);
+    for (producer_id, recognised) in [(0, 7..8), (1, 3..8), (1000, 3..8)] {
+        for sequence in 0..8 {
+            let retry = batch(producer_id, sequence);
+            let duplicate = Err(SequenceError::Duplicate {
+                base_offset: retry.base_offset,
+                timestamp_ms: retry.max_timestamp,
+            });
+            let is_duplicate = read.check(&retry, false) == duplicate;
+            assert_eq!(is_duplicate, recognised.contains(&sequence), "{retry:?}");
+        }
+    }
+    // Kafka and older releases keep the last entry of each producer.
+    let last_sequences: HashMap<_, _> = bytes[10..]
+        .chunks(46)
+        .map(|entry| (&entry[..8], &entry[10..14]))
+        .collect();
+    assert_eq!(last_sequences.len(), 1001);
+    assert!(last_sequences.values().all(|s| **s == 7_i32.to_be_bytes()));
 }
 
 #[test]
