@@ -135,7 +135,7 @@ pub async fn look_around(
 impl ChunkCache {
     /// Begins to load a chunk that will be asked for soon, if there is room for it. Returns at once.
     pub fn prefetch(&self, segment: &RemoteLogSegmentMetadata, side: &Arc<SideObject>, chunk: u64) {
-        if self.can_look_up() {
+        if self.can_look_up(segment) {
             self.start(self.look_up(
                 Arc::new(segment.clone()),
                 Vec::from_iter(ChunkRange::of(segment, side, chunk)),

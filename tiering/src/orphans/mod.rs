@@ -310,16 +310,19 @@ pub(crate) mod tests {
         (0..count).map(|n| remote_segment(n, n + 1)).collect()
     }
 
-    pub(crate) async fn store_with(count: i64) -> (RemoteStore, ChunkCache) {
-        let config = RemoteStoreConfig {
+    pub(crate) fn memory_config() -> RemoteStoreConfig {
+        RemoteStoreConfig {
             url: "memory://".into(),
             endpoint: None,
             region: None,
             access_key_id: None,
             secret_access_key: None,
             create_bucket: false,
-        };
-        let store = RemoteStore::connect(&config).await.unwrap();
+        }
+    }
+
+    pub(crate) async fn store_with(count: i64) -> (RemoteStore, ChunkCache) {
+        let store = RemoteStore::connect(&memory_config()).await.unwrap();
         store.set_owned();
         for segment in segments(count) {
             for object in segment.objects() {
@@ -327,6 +330,11 @@ pub(crate) mod tests {
                 store.uploads.put(&object, "x".into()).await.unwrap();
             }
         }
+        let cache = cache_of(&store);
+        (store, cache)
+    }
+
+    pub(crate) fn cache_of(store: &RemoteStore) -> ChunkCache {
         let cache = ChunkCache::open(
             store.clone(),
             CacheConfig {
@@ -337,7 +345,7 @@ pub(crate) mod tests {
             Arc::new(Governor::start(1).unwrap()),
             tokio::runtime::Handle::current(),
         );
-        (store, cache.unwrap())
+        cache.unwrap()
     }
 
     fn known(count: i64) -> KnownObjects {

@@ -46,7 +46,8 @@ impl Inner {
         let mut wanted = VecDeque::from(wanted);
         let admitted = async {
             self.throttle.acquire(range.end - range.start).await;
-            self.gets.clone().acquire_owned().await
+            let permits = self.permits.of_store(object.store.as_deref());
+            permits.gets.clone().acquire_owned().await
         };
         let _permit = tokio::select! {
             biased;

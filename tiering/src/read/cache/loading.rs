@@ -266,7 +266,9 @@ impl Inner {
         pieces: &Pieces<'_>,
         check: impl Fn(Bytes, u32) -> Result<T, FetchError>,
     ) -> Result<T, FetchError> {
-        let _permit = self.loads.acquire().await;
+        let first = pieces.pieces.first();
+        let store_id = first.and_then(|piece| piece.name.store.as_deref());
+        let _permit = self.permits.of_store(store_id).loads.acquire().await;
         self.throttle.acquire(pieces.length).await;
         let mut corruption = None;
         for strategy in RETRY_STRATEGIES {

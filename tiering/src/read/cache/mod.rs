@@ -21,6 +21,7 @@ mod flights;
 mod loading;
 mod lookups;
 mod memory;
+mod permits;
 mod recent;
 mod requests;
 mod space;
@@ -46,6 +47,8 @@ use tokio_util::task::TaskTracker;
 pub use disk::{DiskCache, DiskCacheError};
 use flights::Flights;
 pub(crate) use flights::Load;
+pub(crate) use permits::CONCURRENT_GETS;
+use permits::Permits;
 use recent::RecentKeys;
 pub(crate) use requests::{RequestGroup, Requests};
 
@@ -120,10 +123,6 @@ const SIDE_SHARE: u64 = 16;
 const PAGE_SHARE: u64 = 16;
 /// Reads need this memory even without a cache.
 const MIN_AHEAD_BYTES: u64 = 8 << 20;
-/// Requests for records and indexes at the same time.
-pub(crate) const CONCURRENT_GETS: usize = 128;
-/// Loads outside the read-ahead memory at the same time: of whole objects, and as many for lookups.
-const CONCURRENT_LOADS: usize = 16;
 /// Keys remembered for admission to the disk.
 const RECENT_KEYS: usize = 1 << 16;
 
@@ -152,11 +151,8 @@ struct Inner {
     lost_pages: std::sync::Mutex<HashSet<RemoteLogSegmentId>>,
     ahead_bytes: u64,
     read_stats: ReadStats,
-    /// Each download that has or awaits a permit holds one reference.
-    gets: Arc<Semaphore>,
-    lookups: Semaphore,
+    permits: Permits,
     disk: Option<Arc<DiskCache>>,
-    loads: Semaphore,
     throttle: Arc<Throttle>,
     governor: Arc<Governor>,
     fetched: RecentKeys,
@@ -219,6 +215,7 @@ impl ChunkCache {
             .build();
         Ok(Self {
             inner: Arc::new(Inner {
+                permits: Permits::new(store.all().filter_map(|(id, _)| id)),
                 store,
                 chunks,
                 sides,
@@ -230,10 +227,7 @@ impl ChunkCache {
                 lost_pages: std::sync::Mutex::default(),
                 ahead_bytes: (config.memory_bytes / AHEAD_SHARE).max(MIN_AHEAD_BYTES),
                 read_stats: ReadStats::default(),
-                gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
-                lookups: Semaphore::new(CONCURRENT_LOADS),
                 disk,
-                loads: Semaphore::new(CONCURRENT_LOADS),
                 throttle,
                 governor,
                 fetched: RecentKeys::new(RECENT_KEYS),
@@ -303,7 +297,13 @@ impl ChunkCache {
                 if part == SidePart::Whole {
                     return cache.inner.load_side(&segment).await;
                 }
-                let _permit = cache.inner.lookups.acquire().await;
+                let _permit = cache
+                    .inner
+                    .permits
+                    .of_entry(&segment)
+                    .lookups
+                    .acquire()
+                    .await;
                 Requests::send_now(&cache, |requests| requests.side_head(&segment)).await
             };
             cache.inner.sides.try_get_with(key, load).await
@@ -388,8 +388,13 @@ impl ChunkCache {
         load.await
     }
 
-    pub(crate) fn can_look_up(&self) -> bool {
-        self.inner.lookups.available_permits() > 0
+    pub(crate) fn can_look_up(&self, segment: &RemoteLogSegmentMetadata) -> bool {
+        self.inner
+            .permits
+            .of_entry(segment)
+            .lookups
+            .available_permits()
+            > 0
     }
 
     /// Loads chunks outside a turn. The returned loads have ended.
@@ -400,7 +405,13 @@ impl ChunkCache {
     ) -> impl Future<Output = Vec<(ChunkRange, Load<Bytes>)>> + use<> {
         let cache = self.clone();
         async move {
-            let _permit = cache.inner.lookups.acquire().await;
+            let _permit = cache
+                .inner
+                .permits
+                .of_entry(&segment)
+                .lookups
+                .acquire()
+                .await;
             let loads = cache.request_chunks(&segment, chunks);
             join_all(loads.iter().map(|(_, load)| load.clone())).await;
             loads
@@ -425,9 +436,8 @@ impl ChunkCache {
         self.inner.ahead_bytes
     }
 
-    /// The GETs that are in flight or wait for their turn.
     pub(crate) fn wanted_gets(&self) -> usize {
-        Arc::strong_count(&self.inner.gets).saturating_sub(1)
+        self.inner.permits.wanted_gets()
     }
 
     pub(crate) fn quota_bytes_per_second(&self) -> u64 {
