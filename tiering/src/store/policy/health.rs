@@ -55,6 +55,8 @@ pub enum Failure {
     Hung,
     /// Status 401 or 403, or no credentials.
     Denied,
+    /// Another status of 400 to 499, for an upload.
+    Rejected,
 }
 
 impl Failure {
@@ -66,6 +68,7 @@ impl Failure {
             Self::Unreachable => "unreachable",
             Self::Hung => "hung",
             Self::Denied => "denied",
+            Self::Rejected => "rejected",
         }
     }
 }
@@ -79,6 +82,7 @@ impl fmt::Display for Failure {
             Self::Unreachable => "cannot be reached",
             Self::Hung => "does not respond",
             Self::Denied => "denies access",
+            Self::Rejected => "rejects uploads",
         })
     }
 }

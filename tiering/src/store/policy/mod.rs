@@ -47,7 +47,7 @@ pub(crate) use health::Access;
 pub use health::{Failing, Failure, StoreHealth};
 pub(super) use retries::Retries;
 
-/// A store that hangs keeps at most so many reads waiting: half of the GETs that all stores share.
+/// A store that hangs keeps at most so many reads waiting. The others fail, which frees their memory.
 const MAX_HUNG_READS: usize = 64;
 
 /// The meaning of a response that is no failure of the store.
@@ -164,6 +164,9 @@ impl StorePolicy {
             }
             (Outcome::NoObject, Access::Read, Some(key)) => health.note_missing_key(key, now()),
             (Outcome::NoBucket, ..) => health.note_missing_bucket(),
+            (Outcome::Rejected, Access::Write, Some(_)) => {
+                health.note_failure(access, Failure::Rejected, now());
+            }
             (Outcome::NoObject | Outcome::Rejected, ..) => {}
         }
     }

@@ -319,6 +319,22 @@ async fn only_the_same_request_ends_the_denial_of_a_segment() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rejected_uploads_are_failures_and_rejected_probes_are_not() {
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    for status in [400, 409] {
+        let store = Store::failing("", status);
+        let put = async |key| store.send(Caller::Upload, Method::PUT, key).await.unwrap();
+        assert_eq!(put("probe/1").await, status);
+        assert_eq!(store.health(), StoreHealth::default());
+        assert_eq!(put(&key).await, status);
+        assert_eq!(store.health().failing.unwrap().last, Failure::Rejected);
+        store.heal();
+        put(&key).await;
+        assert_eq!(store.health(), StoreHealth::default());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn throttling_leaves_an_operator_the_retries_for_other_errors() {
     for (throttled, succeeds) in [(10 * SECOND, true), (28 * SECOND, false)] {
         let store = Store::failing("", 503);
