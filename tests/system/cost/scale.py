@@ -194,6 +194,16 @@ def in_ranges(cluster: Cluster, topic: Topic, range_bytes: int) -> int:
         return sum(tasks.map(read, range(topic.partitions)))
 
 
+def in_splits(cluster: Cluster, topic: Topic, range_bytes: int) -> int:
+    """Four tasks read 40 ranges of one partition, each with a new connection."""
+
+    def read(first: int) -> int:
+        return Fetcher(cluster.first.address, topic.name, [0], range(first, first + range_bytes // topic.record_bytes)).replay()
+
+    with ThreadPoolExecutor(4) as tasks:
+        return sum(tasks.map(read, range(37, topic.records, topic.records // 40)))
+
+
 def slowly(cluster: Cluster, topic: Topic) -> int:
     """Each reader has two partitions, and takes ten responses in 20 s."""
 
@@ -231,6 +241,10 @@ def patterns(machine: Machine, proxy: Proxy) -> None:
         pattern(cluster, proxy, topic, "a first group", SEQUENTIAL)
         assert pattern(cluster, proxy, topic, "a second group", SEQUENTIAL).downloaded <= 0.1
         remove(cluster, proxy, topic)
+    full_segment = fill(cluster, "plain", 1, 1000 * MB, 16384)
+    for title, range_bytes in [("ranges of 3 MB", 3 * MB), ("ranges of 100 kB", 100000)]:
+        restart(cluster, NO_DISK_CACHE)
+        assert pattern(cluster, proxy, full_segment, title, partial(in_splits, range_bytes=range_bytes)).downloaded <= 2
 
 
 def pattern_speeds(machine: Machine, proxy: Proxy) -> None:

@@ -1,4 +1,4 @@
-//! The part of a side object that fetches keep in memory: about 24 KiB for each GiB of records.
+//! The part of a side object that fetches keep in memory: about 48 KiB for each GiB of records.
 //!
 //! Positions are hints. A wrong offset index costs requests, and never records.
 
@@ -9,7 +9,8 @@ use strandline_types::{Offset, RemoteLogSegmentMetadata};
 
 use super::{SectionKind, SideObject, u32_at};
 
-const MAX_ENTRIES: u64 = 1024;
+/// In a segment of 1 GiB, the entries are one default chunk apart, so a seek wastes about one chunk.
+const MAX_ENTRIES: u64 = 4096;
 /// A bundled segment up to this size is one chunk, which can be requested before its side object is known.
 const MAX_WHOLE_BYTES: u64 = 1 << 20;
 /// The number of such a chunk in the caches.
