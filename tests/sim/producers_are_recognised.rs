@@ -199,8 +199,7 @@ impl World {
     fn bootstrap(&mut self) {
         let leader = &mut self.replicas[self.leader];
         let sealed = leader.log.sealed_segments();
-        // Only committed records are ever copied. A snapshot knows one batch of each producer before that place, as in
-        // Kafka.
+        // Only committed records are ever copied.
         let is_copied = |s: &&SealedSegment| s.end_offset <= self.committed;
         let Some(segment) = sealed.iter().rev().find(is_copied) else {
             return;

@@ -295,7 +295,7 @@ fn remove_orphans(
 }
 
 /// Where the walk begins. The active segment is always walked, and the one before it where producers were active then,
-/// because a snapshot knows one batch of each and five must be recognised. After an unclean stop, so is everything that
+/// because a snapshot may know only one batch of each, and five must be recognised. After an unclean stop, so is everything that
 /// reaches above the recovery point.
 fn first_segment_to_walk(
     segments: &[Arc<Segment>],

@@ -1,4 +1,4 @@
-//! The part of a side object that fetches keep in memory: about 48 KiB for each GiB of records.
+//! The part of a side object that fetches keep in memory: about 32 KiB for each GiB of records.
 //!
 //! Positions are hints. A wrong offset index costs requests, and never records.
 
@@ -9,8 +9,10 @@ use strandline_types::{Offset, RemoteLogSegmentMetadata};
 
 use super::{SectionKind, SideObject, u32_at};
 
-/// In a segment of 1 GiB, the entries are one default chunk apart, so a seek wastes about one chunk.
-const MAX_ENTRIES: u64 = 4096;
+const ENTRIES: u64 = 1024;
+/// A seek downloads from the entry before its offset. With shorter intervals, the default cache would
+/// not hold the indexes of 1 000 full segments.
+const MAX_INTERVAL_BYTES: u64 = 512 << 10;
 /// A bundled segment up to this size is one chunk, which can be requested before its side object is known.
 const MAX_WHOLE_BYTES: u64 = 1 << 20;
 /// The number of such a chunk in the caches.
@@ -75,7 +77,8 @@ impl SegmentIndex {
         let all = side.section(SectionKind::OffsetIndex).unwrap_or_default();
         // The last batch of each interval is kept, so that a turn can end close to the end of a chunk.
         let interval_bits = log_bytes
-            .div_ceil(MAX_ENTRIES)
+            .div_ceil(ENTRIES)
+            .min(MAX_INTERVAL_BYTES)
             .next_power_of_two()
             .trailing_zeros();
         let mut entries: Vec<(u32, u32)> = Vec::new();

@@ -112,7 +112,7 @@ impl PartitionLog {
         self.rebuild_producers()
     }
 
-    /// Replays the last two segments: a snapshot knows one batch of each producer, and five must be recognised. Where the
+    /// Replays the last two segments: a snapshot may know only one batch of a producer, and five must be recognised. Where the
     /// snapshot before them is damaged, the replay begins at an earlier one.
     fn rebuild_producers(&mut self) -> Result<(), LogError> {
         let two = self.segments.len().saturating_sub(2);

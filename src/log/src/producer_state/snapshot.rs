@@ -19,6 +19,9 @@ const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_ENTRY_BYTES: usize = 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8;
 /// Only so many producers, which have written last, get entries for their earlier batches.
 const RECENT_PRODUCERS: usize = 1000;
+/// Each reader of a remote segment downloads its snapshot, so a small segment has fewer such producers.
+const SEGMENT_BYTES_PER_PRODUCER: u64 = 64 << 10;
+const MIN_RECENT_PRODUCERS: usize = 16;
 /// An empty file beside snapshots that lack expired producers. Without it, such a producer would
 /// have to begin at sequence 0 after a restart, and that error is fatal to librdkafka.
 pub(crate) const EXPIRED_MARKER: &str = "producers-expired.tmp";
@@ -40,13 +43,24 @@ impl ProducerState {
 
     /// The bytes of Kafka's `.snapshot` file.
     pub fn encode(&self) -> BytesMut {
+        self.encode_with(RECENT_PRODUCERS)
+    }
+
+    /// The snapshot for the side object of a segment of so many bytes.
+    #[doc(hidden)]
+    pub fn encode_for_segment(&self, log_bytes: u64) -> BytesMut {
+        let producers = (log_bytes / SEGMENT_BYTES_PER_PRODUCER) as usize;
+        self.encode_with(producers.clamp(MIN_RECENT_PRODUCERS, RECENT_PRODUCERS))
+    }
+
+    fn encode_with(&self, recent_producers: usize) -> BytesMut {
         let mut out = BytesMut::with_capacity(10 + self.producers.len() * SNAPSHOT_ENTRY_BYTES);
         out.put_i16(SNAPSHOT_VERSION);
         out.put_u32(0);
         out.put_i32(0);
         let mut ids: Vec<_> = self.producers.keys().copied().collect();
         ids.sort_unstable();
-        let recent_from = self.start_of_recent_producers();
+        let recent_from = self.start_of_recent(recent_producers);
         for id in ids {
             let producer = &self.producers[&id];
             let mut put = |batch: Option<&Batch>, timestamp_ms| {
@@ -76,12 +90,12 @@ impl ProducerState {
         out
     }
 
-    /// The lowest last offset among the [`RECENT_PRODUCERS`] that have several batches.
-    fn start_of_recent_producers(&self) -> Offset {
+    /// The lowest last offset among so many producers with several batches, which have written last.
+    fn start_of_recent(&self, producers: usize) -> Offset {
         let several = self.producers.values().filter(|p| p.batches.len() > 1);
         let last = several.filter_map(|producer| Some(producer.batches.back()?.last_offset));
         let mut offsets: Vec<_> = last.collect();
-        match offsets.len().checked_sub(RECENT_PRODUCERS) {
+        match offsets.len().checked_sub(producers) {
             Some(older) => *offsets.select_nth_unstable(older).1,
             None => Offset::MIN,
         }

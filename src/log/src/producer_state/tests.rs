@@ -115,6 +115,10 @@ fn a_snapshot_has_the_last_five_batches_of_the_producers_that_have_written_last(
             assert_eq!(is_duplicate, recognised.contains(&sequence), "{retry:?}");
         }
     }
+    for (log_bytes, recent) in [(0, 16), (8 << 20, 128), (1 << 30, 1000)] {
+        let entries = (state.encode_for_segment(log_bytes).len() - 10) / 46;
+        assert_eq!(entries, 1001 + 5 * recent);
+    }
     // Kafka and older releases keep the last entry of each producer.
     let last_sequences: HashMap<_, _> = bytes[10..]
         .chunks(46)

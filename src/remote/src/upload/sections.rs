@@ -54,6 +54,7 @@ impl Compacted {
 #[derive(Debug)]
 pub struct Sections {
     claimed: Claimed,
+    log_bytes: u64,
     bytes_since_entry: u64,
     offset_index: Vec<u8>,
     time_index: Vec<u8>,
@@ -77,6 +78,7 @@ impl Sections {
         Self {
             max_timestamp: (NO_TIMESTAMP, claimed.base_offset),
             claimed,
+            log_bytes: 0,
             bytes_since_entry: 0,
             offset_index: Vec::new(),
             time_index: Vec::new(),
@@ -110,6 +112,7 @@ impl Sections {
             self.bytes_since_entry = 0;
         }
         self.bytes_since_entry += header.size() as u64;
+        self.log_bytes += header.size() as u64;
         let epoch = LeaderEpoch(header.partition_leader_epoch);
         if self.epochs.last().is_none_or(|last| last.epoch != epoch) {
             self.epochs.push(EpochStart {
@@ -189,7 +192,7 @@ impl Sections {
         Walked {
             offset_index: std::mem::take(&mut self.offset_index),
             time_index: std::mem::take(&mut self.time_index),
-            producer_snapshot: producers.encode().to_vec(),
+            producer_snapshot: producers.encode_for_segment(self.log_bytes).to_vec(),
             leader_epochs: text,
             segment_leader_epochs: own_epochs.to_vec(),
             max_timestamp_ms: self.max_timestamp.0,
