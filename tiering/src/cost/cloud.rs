@@ -1,7 +1,9 @@
 //! The prices in which Google Cloud and Azure differ from the built-in sheet, which has those of
 //! AWS. `docs/COST.md` has the sources.
 
-use strandline_metadata::config::{BrokerConfig, storage_classes, upload_store_url};
+use strandline_metadata::config::{
+    BrokerConfig, storage_classes, upload_store_setting, upload_store_url,
+};
 
 use super::prices::PriceSheet;
 
@@ -69,13 +71,7 @@ fn without_s3_classes(mut sheet: PriceSheet) -> PriceSheet {
 }
 
 fn endpoint_host(config: &BrokerConfig) -> Option<String> {
-    let id = config.get("strandline.remote.copy.store");
-    let infix = id.filter(|id| !id.is_empty()).map(|id| id + ".");
-    let key = format!(
-        "strandline.remote.store.{}endpoint",
-        infix.unwrap_or_default()
-    );
-    let endpoint = config.get(&key)?;
+    let endpoint = upload_store_setting(config, "endpoint")?;
     let (_, rest) = endpoint.split_once("://")?;
     rest.split(['/', ':']).next().map(str::to_ascii_lowercase)
 }
@@ -99,7 +95,7 @@ mod tests {
                 (format!("strandline.remote.{key}"), (*value).to_owned())
             };
             let config = BrokerConfig {
-                dynamic: settings.iter().map(named).collect(),
+                file: settings.iter().map(named).collect(),
                 ..BrokerConfig::default()
             };
             PriceSheet::built_in(&config).unwrap().source

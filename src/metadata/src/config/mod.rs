@@ -36,7 +36,8 @@ pub use offset_reset::{OffsetReset, parse_duration};
 pub use protection::reason_without_protection;
 pub use relay::{RELAY_KEY, is_relayed};
 pub use storage_class::{
-    STORAGE_CLASS_KEY, parse_storage_class, storage_class, storage_classes, upload_store_url,
+    STORAGE_CLASS_KEY, parse_storage_class, storage_class, storage_classes, upload_store_setting,
+    upload_store_url,
 };
 pub use topic::{
     CleanupPolicy, TIER_BY_DEFAULT, TIER_KEY, ThrottledReplicas, TopicConfig,

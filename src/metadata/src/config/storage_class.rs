@@ -61,15 +61,21 @@ pub fn storage_class(overrides: &BTreeMap<String, String>) -> Option<&'static st
 
 /// The URL of the store that uploads go to; empty on a node without one.
 pub fn upload_store_url(broker: &BrokerConfig) -> String {
-    let id = broker
-        .get("strandline.remote.copy.store")
-        .filter(|id| !id.is_empty());
-    broker
-        .get(&format!(
-            "strandline.remote.store.{}url",
-            id.map(|id| id + ".").unwrap_or_default()
-        ))
-        .unwrap_or_default()
+    upload_store_setting(broker, "url").unwrap_or_default()
+}
+
+/// A setting, such as `endpoint`, of the store that uploads go to.
+#[doc(hidden)]
+pub fn upload_store_setting(broker: &BrokerConfig, name: &str) -> Option<String> {
+    let id = broker.get("strandline.remote.copy.store");
+    match id.filter(|id| !id.is_empty()) {
+        None => broker.get(&format!("strandline.remote.store.{name}")),
+        // The keys of further stores have no definition, and are only in the properties file.
+        Some(id) => {
+            let key = format!("strandline.remote.store.{id}.{name}");
+            broker.file.get(&key).cloned()
+        }
+    }
 }
 
 #[cfg(test)]
