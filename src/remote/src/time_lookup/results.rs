@@ -43,7 +43,11 @@ impl LookupResults {
 
     pub fn insert(&self, key: LookupKey, found: FoundRecord) {
         let [newer, older] = &mut *self.0.lock();
-        if newer.len() >= GENERATION && !newer.contains_key(&key) {
+        // An insertion would grow a full table, even for a key that it has.
+        if newer.contains_key(&key) {
+            return;
+        }
+        if newer.len() >= GENERATION {
             *older = std::mem::take(newer);
         }
         newer.insert(key, found);
