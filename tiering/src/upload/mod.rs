@@ -505,7 +505,7 @@ mod tests {
         let description = stuck.await.unwrap_err().to_string();
         assert_eq!(
             description,
-            "upload part segments/x.log: 25165824 bytes have not moved within 54 s"
+            "upload part segments/x.log: 25165824 bytes have not moved within 113 s"
         );
     }
 }

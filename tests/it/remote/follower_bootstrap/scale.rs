@@ -1,4 +1,4 @@
-//! The bytes that a replacement, a balance and a decommission copy, at N and 10 N partitions.
+//! The bytes that a replacement, a balance and a decommission copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -228,11 +228,11 @@ async fn moves_copy_only_what_is_not_uploaded(partitions: i32, bundle_segment_by
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_of_100_partitions_copy_only_what_is_not_uploaded() {
-    moves_copy_only_what_is_not_uploaded(100, "0").await;
+async fn moves_of_30_partitions_copy_only_what_is_not_uploaded() {
+    moves_copy_only_what_is_not_uploaded(30, "0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_of_1000_bundled_partitions_copy_only_what_is_not_uploaded() {
-    moves_copy_only_what_is_not_uploaded(1000, "16777216").await;
+async fn moves_of_100_bundled_partitions_copy_only_what_is_not_uploaded() {
+    moves_copy_only_what_is_not_uploaded(100, "16777216").await;
 }

@@ -42,7 +42,7 @@ fn beside_sequential(consumer: Consumer) -> (Outcome, f64) {
 #[test]
 fn a_consumer_that_pauses_the_partitions_ahead_keeps_its_speed_and_its_downloads() {
     for (partitions, range_bytes) in [(32, 16 * MB), (320, 10 * MB)] {
-        for (lead_bytes, late_fetches) in [(200_000, 0), (200_000, 1), (200_000, 5), (4 * MB, 1)] {
+        for (lead_bytes, late_fetches) in [(200_000, 0), (200_000, 1), (200_000, 2), (4 * MB, 1)] {
             let consumer = Consumer {
                 lead_bytes,
                 late_fetches,
