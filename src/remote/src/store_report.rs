@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
@@ -25,7 +25,6 @@ use crate::{OutageTolerance, Tier};
 
 /// Longer than the store client waits before it counts a request as hung.
 const READ_TIMEOUT: Duration = Duration::from_millis(3500);
-const POLL: Duration = Duration::from_millis(50);
 const CHECK_DEADLINE: Duration = Duration::from_secs(5);
 /// Of a report that waits for no store.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -196,8 +195,6 @@ impl Tier {
         store: &RemoteStore,
         image: &Arc<ClusterImage>,
     ) -> Option<String> {
-        let began = Instant::now();
-        let failed_before = lasting_read_failure(store).is_some();
         let reading = self.spawn(Caller::Consumer.scope({
             let store = store.clone();
             let id = id.map(str::to_owned);
@@ -205,22 +202,14 @@ impl Tier {
             async move { read_one_byte(&store, id.as_deref(), &image).await }
         }));
         match tokio::time::timeout(READ_TIMEOUT, reading).await {
-            Ok(Ok(Ok(()))) => {}
-            Ok(Ok(Err(error))) => return Some(error.to_string()),
-            Ok(Err(_)) => return Some("the broker is stopping".to_owned()),
+            Ok(Ok(Ok(()))) => None,
+            Ok(Ok(Err(error))) => Some(error.to_string()),
+            Ok(Err(_)) => Some("the broker is stopping".to_owned()),
             Err(_) => {
                 let failure = lasting_read_failure(store).unwrap_or(Failure::Hung);
-                return Some(format!("the store {failure}"));
+                Some(format!("the store {failure}"))
             }
         }
-        // The success has reset the health, although the reads of other objects may still fail.
-        while failed_before && began.elapsed() < READ_TIMEOUT {
-            if let Some(failure) = lasting_read_failure(store) {
-                return Some(format!("the store {failure} for some objects"));
-            }
-            tokio::time::sleep(POLL).await;
-        }
-        None
     }
 
     async fn check_store(
@@ -235,6 +224,10 @@ impl Tier {
         } else {
             None
         };
+        let read_fault = read_fault.or_else(|| {
+            let failure = store.failure_of_objects()?;
+            Some(format!("the store {failure} for some objects"))
+        });
         let health = store.health();
         let other_fault = || {
             let failing = health.failing.filter(is_lasting)?;

@@ -13,13 +13,17 @@ use super::health::{Access, Failure};
 /// A single failure is normal, and its retry must not compete with objects that keep failing.
 const FREE_ATTEMPTS: u32 = 2;
 /// The time between two turns of a queue, and so the delay of a recovery.
-pub(super) const TURN: Duration = Duration::from_millis(200);
+const TURN: Duration = Duration::from_millis(200);
 /// A queue saves unused turns for this long.
 const SAVED: Duration = Duration::from_millis(800);
 /// An object that has failed for so long no longer competes with those that have just begun to.
 const CHRONIC: Duration = Duration::from_secs(30);
 /// An object that nobody has requested for so long is forgotten.
 const FORGOTTEN: Duration = Duration::from_secs(30);
+/// A read keeps failing after so many attempts, which are more than one call of a consumer makes.
+const LASTING_ATTEMPTS: u32 = 6;
+/// Such a read is reported for this long after the last request for it.
+const REPORTED: Duration = Duration::from_secs(5);
 const MAX_OBJECTS: usize = 1 << 16;
 
 /// The method and the address of a request, hashed.
@@ -158,6 +162,17 @@ impl StoreBackOff {
             .retain(|_, one| (one.access, one.is_denied()) != kind);
         self.used_until
             .retain(|queue, _| (queue.access, queue.is_denied) != kind);
+    }
+
+    /// The failure of some object that is still wanted, and that no read has got for a while.
+    pub fn lasting_read_failure(&self, now: Instant) -> Option<Failure> {
+        let is_lasting = |one: &&FailedObject| {
+            one.access == Access::Read
+                && one.failures >= LASTING_ATTEMPTS
+                && now.duration_since(one.requested_at) < REPORTED
+        };
+        let object = self.objects.values().find(is_lasting)?;
+        Some(object.last.failure)
     }
 
     fn purge(&mut self, now: Instant) {

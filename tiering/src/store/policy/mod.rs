@@ -24,15 +24,14 @@ mod tests;
 use std::collections::HashMap;
 use std::error::Error;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use object_store::path::Path;
 use strandline_types::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use self::back_off::{FailedAttempt, Held, StoreBackOff, TURN};
+use self::back_off::{FailedAttempt, Held, StoreBackOff};
 use self::caller::Patience;
 use self::health::HealthTracker;
 use self::hedging::HedgeBudget;
@@ -46,9 +45,6 @@ pub use caller::Caller;
 pub(crate) use health::Access;
 pub use health::{Failing, Failure, StoreHealth};
 pub(super) use retries::Retries;
-
-/// A store that hangs keeps at most so many reads waiting. The others fail, which frees their memory.
-const MAX_HUNG_READS: usize = 64;
 
 /// The meaning of a response that is no failure of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +64,6 @@ pub(crate) struct StorePolicy {
     health: Mutex<HealthTracker>,
     /// By the caller, and by whether the requests read or write.
     hedges: Mutex<HashMap<(Caller, Access), HedgeBudget>>,
-    reads_in_flight: AtomicUsize,
 }
 
 fn now() -> Instant {
@@ -79,21 +74,6 @@ fn access_of(operation: Operation) -> Access {
     match operation {
         Operation::Get | Operation::List => Access::Read,
         _ => Access::Write,
-    }
-}
-
-struct InFlight<'a>(&'a AtomicUsize);
-
-impl<'a> InFlight<'a> {
-    fn begin(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -110,20 +90,6 @@ impl StorePolicy {
         if patience != Patience::FailsFast {
             return self.back_off.lock().admit_waiting(target.key, now());
         }
-        if target.access == Access::Read
-            && self.reads_in_flight.load(Ordering::Relaxed) >= MAX_HUNG_READS
-            && self.health.lock().last_failure(Access::Read) == Some(Failure::Hung)
-        {
-            let last = Arc::new(FailedAttempt {
-                failure: Failure::Hung,
-                status: None,
-                text: format!("{MAX_HUNG_READS} earlier reads have no response"),
-            });
-            return Err(Held {
-                next_turn: TURN,
-                last,
-            });
-        }
         self.back_off.lock().admit(target.key, now())
     }
 
@@ -134,7 +100,6 @@ impl StorePolicy {
         silence: Option<Duration>,
         response: impl Future<Output = T>,
     ) -> T {
-        let _read = (access == Access::Read).then(|| InFlight::begin(&self.reads_in_flight));
         let began = now();
         let mut response = pin!(response);
         if let Some(silence) = silence {
@@ -271,6 +236,12 @@ impl RemoteStore {
     #[doc(hidden)]
     pub fn health(&self) -> StoreHealth {
         self.policy.health.lock().health(now())
+    }
+
+    /// The failure of objects whose reads keep failing, even while the store serves others.
+    #[doc(hidden)]
+    pub fn failure_of_objects(&self) -> Option<Failure> {
+        self.policy.back_off.lock().lasting_read_failure(now())
     }
 
     /// Runs `attempt` as `caller`, and once more if it is slow and the caller's rule allows that.

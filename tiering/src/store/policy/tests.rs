@@ -1,5 +1,8 @@
 //! The policy over a scripted store, on a paused clock.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
 use async_trait::async_trait;
 use futures::future::join_all;
 use object_store::client::{HttpClient, HttpError, HttpRequest, HttpResponse, HttpService};
@@ -234,20 +237,17 @@ async fn a_request_without_a_turn_fails_with_the_last_error_and_is_not_billed() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hang_is_reported_before_its_timeout_and_limits_the_waiting_reads() {
+async fn a_hang_is_reported_before_its_timeout_and_fails_no_other_read() {
     let store = Store::failing("bad", HANG);
     let checks = async {
         sleep(SILENCE + SECOND).await;
         assert_eq!(store.health().failing_reads.unwrap().last, Failure::Hung);
-        let rejected = store.get(Caller::Consumer, "bad/another").await;
-        assert!(is_unsent(&rejected.unwrap_err()));
-        assert_eq!(store.take_requests(), MAX_HUNG_READS);
+        assert_eq!(store.get(Caller::Consumer, "good").await.unwrap(), 200);
     };
     tokio::select! {
-        () = store.crowd(MAX_HUNG_READS) => panic!("a hung read has ended"),
+        () = store.crowd(300) => panic!("a hung read has ended"),
         () = checks => {}
     }
-    assert_eq!(store.get(Caller::Consumer, "good").await.unwrap(), 200);
 
     // One hung object among working ones is no failure of the store.
     let others = async {
