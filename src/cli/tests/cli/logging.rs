@@ -17,9 +17,10 @@ fn the_level_of_the_broker_shows_the_spans_of_all_its_crates() {
         node.run(&line.split(' ').collect::<Vec<_>>()).unwrap();
     };
     run("kafka-topics --create --config remote.storage.enable=true --config segment.ms=100");
-    let log = eventually("an upload", || {
+    // Uploads overlap, so a later segment can finish first.
+    let log = eventually("the upload of the first segment", || {
         run("kafka-producer-perf-test --num-records 1 --record-size 10 --throughput -1");
-        Some(node.log()).filter(|log| log.contains("the segment is uploaded"))
+        Some(node.log()).filter(|log| log.contains("base_offset=0}: the segment is uploaded"))
     });
     for parts in [
         [
