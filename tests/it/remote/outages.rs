@@ -438,14 +438,22 @@ async fn a_missing_object_that_the_quorum_has_released_prevents_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_shows_failing_reads_of_objects_that_it_does_not_test() {
+    expect_report_of_single_objects(Fault::SlowDown).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_hanging_reads_of_objects_that_it_does_not_test() {
+    expect_report_of_single_objects(Fault::Hang).await;
+}
+
+async fn expect_report_of_single_objects(fault: Fault) {
     let site = Site::start(&[]).await;
     let leader = site.cluster.create_in_sync("remote", &TIERED).await;
     let mut client = site.cluster.client(leader).await;
     produce(&mut client, "remote", 1000, 200).await;
     offloaded(&mut client, "remote").await;
     let first_segments = format!("/{:020}-", 0);
-    site.s3
-        .inject("GET", &first_segments, u32::MAX, Fault::SlowDown);
+    site.s3.inject("GET", &first_segments, u32::MAX, fault);
     let consuming = async {
         for _ in 0..usize::MAX {
             let _ = client

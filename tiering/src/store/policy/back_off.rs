@@ -22,8 +22,8 @@ const CHRONIC: Duration = Duration::from_secs(30);
 const FORGOTTEN: Duration = Duration::from_secs(30);
 /// A read keeps failing after so many attempts, which are more than one call of a consumer makes.
 const LASTING_ATTEMPTS: u32 = 6;
-/// Such a read is reported for this long after the last request for it.
-const REPORTED: Duration = Duration::from_secs(5);
+/// Such a read is reported for this long after the last request for it. An attempt ends sooner.
+const REPORTED: Duration = Duration::from_secs(8);
 const MAX_OBJECTS: usize = 1 << 16;
 
 /// The method and the address of a request, hashed.
@@ -65,6 +65,11 @@ impl FailedObject {
 
     fn is_denied(&self) -> bool {
         self.last.failure == Failure::Denied
+    }
+
+    /// Each attempt that hangs takes a whole timeout.
+    fn keeps_failing(&self) -> bool {
+        self.failures >= LASTING_ATTEMPTS || self.is_held() && self.last.failure == Failure::Hung
     }
 }
 
@@ -133,6 +138,7 @@ impl StoreBackOff {
         attempt: &FailedAttempt,
         now: Instant,
     ) {
+        self.purge(now);
         if self.objects.len() >= MAX_OBJECTS && !self.objects.contains_key(&key) {
             return;
         }
@@ -168,7 +174,7 @@ impl StoreBackOff {
     pub fn lasting_read_failure(&self, now: Instant) -> Option<Failure> {
         let is_lasting = |one: &&FailedObject| {
             one.access == Access::Read
-                && one.failures >= LASTING_ATTEMPTS
+                && one.keeps_failing()
                 && now.duration_since(one.requested_at) < REPORTED
         };
         let object = self.objects.values().find(is_lasting)?;

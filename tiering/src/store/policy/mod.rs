@@ -113,17 +113,16 @@ impl StorePolicy {
 
     fn note_response(&self, target: &Target, outcome: Outcome) {
         self.back_off.lock().note_response(target.key);
-        self.note_outcome(target, outcome);
-    }
-
-    fn note_outcome(&self, target: &Target, outcome: Outcome) {
         let access = target.access;
         let segment_key = target.segment_key.as_deref();
         let mut health = self.health.lock();
         if matches!(outcome, Outcome::Served | Outcome::NoObject) {
             health.note_allowed(target.key);
         }
+        let prepares_rejected_upload =
+            target.prepares_upload && health.last_failure(access) == Some(Failure::Rejected);
         match (outcome, access, segment_key) {
+            (Outcome::Served, ..) if prepares_rejected_upload => {}
             (Outcome::Served, ..) | (Outcome::NoObject, Access::Read, None) => {
                 health.note_success(access, segment_key, now());
             }
@@ -141,15 +140,11 @@ impl StorePolicy {
         self.back_off
             .lock()
             .note_failure(key, access, failed, now());
-        self.note_health(target, failed.failure);
-    }
-
-    fn note_health(&self, target: &Target, failure: Failure) {
         let mut health = self.health.lock();
-        health.note_failure(target.access, failure, now());
-        let reads_segment = target.access == Access::Read && target.segment_key.is_some();
-        if failure == Failure::Denied && reads_segment {
-            health.note_denied_segment(target.key, now());
+        health.note_failure(access, failed.failure, now());
+        let reads_segment = access == Access::Read && target.segment_key.is_some();
+        if failed.failure == Failure::Denied && reads_segment {
+            health.note_denied_segment(key, now());
         }
     }
 
@@ -175,13 +170,18 @@ impl StorePolicy {
         let result = self.watch(access, Some(silence), call).await;
         let target = Target::of_file(access, path.as_ref());
         match &result {
-            Ok(_) => self.note_outcome(&target, Outcome::Served),
+            Ok(_) => self.note_response(&target, Outcome::Served),
             Err(object_store::Error::NotFound { .. }) => {
-                self.note_outcome(&target, Outcome::NoObject);
+                self.note_response(&target, Outcome::NoObject);
             }
             Err(error) => {
                 if let Some(failure) = failure_of_directory(error) {
-                    self.note_health(&target, failure);
+                    let failed = FailedAttempt {
+                        failure,
+                        status: None,
+                        text: String::new(),
+                    };
+                    self.note_failure(&target, &failed);
                 }
             }
         }

@@ -15,6 +15,8 @@ pub(super) struct Target {
     pub key: RequestKey,
     /// The key below the prefix, if the request is for an object of segments.
     pub segment_key: Option<String>,
+    /// The start or a part of a multipart upload, which stores no object yet.
+    pub prepares_upload: bool,
 }
 
 impl Target {
@@ -37,6 +39,7 @@ impl Target {
             access,
             key: BuildHasherDefault::<DefaultHasher>::new().hash_one((method, path, query)),
             segment_key: segment_key(path).map(str::to_owned),
+            prepares_upload: has("uploads") || has("comp=block") || query.contains("partNumber="),
         })
     }
 
@@ -46,6 +49,7 @@ impl Target {
             access,
             key: BuildHasherDefault::<DefaultHasher>::new().hash_one((access, path)),
             segment_key: segment_key(path).map(str::to_owned),
+            prepares_upload: false,
         }
     }
 }

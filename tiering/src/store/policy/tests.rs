@@ -335,6 +335,52 @@ async fn rejected_uploads_are_failures_and_rejected_probes_are_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_next_multipart_upload_does_not_end_the_rejection_of_completions() {
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    let store = Store::failing("", 400);
+    let send = async |method, query| {
+        let address = format!("{key}?{query}");
+        store.send(Caller::Upload, method, &address).await.unwrap()
+    };
+    for attempt in 1..=3 {
+        store.heal();
+        send(Method::POST, "uploads=").await;
+        send(Method::PUT, "partNumber=1&uploadId=u").await;
+        store.fail("", 400);
+        send(Method::POST, "uploadId=u").await;
+        assert_eq!(store.health().failing.unwrap().failures, attempt);
+    }
+    store.heal();
+    send(Method::POST, "uploadId=u").await;
+    assert_eq!(store.health(), StoreHealth::default());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_of_a_directory_that_keeps_failing_is_reported_beside_files_that_work() {
+    let policy = StorePolicy::default();
+    let read = async |name: &str, works: bool| {
+        let result = works
+            .then_some(())
+            .ok_or_else(|| object_store::Error::Generic {
+                store: "file",
+                source: Box::new(std::io::Error::from(std::io::ErrorKind::PermissionDenied)),
+            });
+        let path = Path::from(name);
+        let call = policy.watch_call(Access::Read, &path, 0, std::future::ready(result));
+        assert_eq!(call.await.is_ok(), works);
+    };
+    let reported = || policy.back_off.lock().lasting_read_failure(now());
+    for _ in 0..6 {
+        assert_eq!(reported(), None);
+        read("bad", false).await;
+        read("good", true).await;
+    }
+    assert_eq!(reported(), Some(Failure::Denied));
+    read("bad", true).await;
+    assert_eq!(reported(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn throttling_leaves_an_operator_the_retries_for_other_errors() {
     for (throttled, succeeds) in [(10 * SECOND, true), (28 * SECOND, false)] {
         let store = Store::failing("", 503);
