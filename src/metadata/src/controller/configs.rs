@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use minicbor::{Decode, Encode};
 use strandline_types::{BrokerId, TopicIdPartition, validate_topic_name};
 
+use super::min_isr::end_eligibility;
 use super::topics::{is_tiered_by_default, with_default_tier, without_default_tier};
 use super::{ControllerContext, Refusal, client_metrics};
 use crate::config::dead_letters::{DeadLetterTopic, TOPIC_NAME_KEY};
@@ -254,7 +255,9 @@ fn commit_configs(
         .iter()
         .filter(|(k, v)| before.get(*k) != Some(v))
         .map(|(k, v)| record(k, Some(v)));
-    Ok(removed.chain(set).chain(released).collect())
+    let mut records: Vec<_> = removed.chain(set).chain(released).collect();
+    records.extend(end_eligibility(image, context, resource, &records));
+    Ok(records)
 }
 
 /// Whether anything of the topic is in the cold tier, or on its way there.

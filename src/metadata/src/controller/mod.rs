@@ -13,6 +13,7 @@ mod directory_tests;
 mod extension;
 mod internal_topics;
 mod links;
+mod min_isr;
 mod partitions;
 mod placement;
 mod quotas;

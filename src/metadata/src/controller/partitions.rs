@@ -10,6 +10,7 @@ use strandline_types::{
     BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, TopicIdPartition, TopicPartition,
 };
 
+use super::min_isr::{lowest_min_isr, may_commit};
 use super::placement::Placer;
 use super::reassignment::elect_new_replica;
 use super::reassignment::forget_finished_assignments;
@@ -34,7 +35,7 @@ impl TopicRules {
         let text = |key| topic_value(key, overrides, &context.broker).unwrap_or_default();
         let number = |key| text(key).trim().parse::<i64>().ok();
         Self {
-            min_insync_replicas: number("min.insync.replicas").unwrap_or(1).max(1) as usize,
+            min_insync_replicas: lowest_min_isr(image, context, topic),
             unclean_election: text("unclean.leader.election.enable")
                 .trim()
                 .eq_ignore_ascii_case("true"),
@@ -146,6 +147,9 @@ impl<'a> PartitionChange<'a> {
         self.state.offline_replicas.retain(|r| replicas.contains(r));
         self.keep_eligible();
         self.elect();
+        if may_commit(&self.state, self.rules.min_insync_replicas) {
+            self.state.eligible_leader_replicas.clear();
+        }
         forget_finished_assignments(&mut self.state);
         // As in Kafka, a removal begins a leader epoch: the removed replica cannot fetch before it has newer metadata.
         let stays = |r: &BrokerId| self.state.replicas.contains(r);
@@ -203,8 +207,7 @@ impl<'a> PartitionChange<'a> {
 
     fn keep_eligible(&mut self) {
         let state = &mut self.state;
-        let min = self.rules.min_insync_replicas.min(state.replicas.len());
-        if state.isr.len() >= min {
+        if may_commit(state, self.rules.min_insync_replicas) {
             state.eligible_leader_replicas.clear();
             return;
         }

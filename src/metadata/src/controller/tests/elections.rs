@@ -72,6 +72,59 @@ fn the_isr_may_become_empty_and_only_an_eligible_replica_leads_again() {
     assert!(cluster.partition("t").eligible_leader_replicas.is_empty());
 }
 
+fn set_min_isr(cluster: &mut Cluster, resource: ConfigResource, value: Option<&str>) {
+    let configs = value.map(|value| ("min.insync.replicas".to_owned(), value.to_owned()));
+    let configs = configs.into_iter().collect();
+    let command = Command::ReplaceConfigs { resource, configs };
+    cluster.run(command).unwrap();
+}
+
+#[test]
+fn a_replica_is_not_eligible_once_a_lower_minimum_lets_the_leader_commit() {
+    let topic = ConfigResource::Topic("t".into());
+    let all = ConfigResource::Broker(None);
+    let leader = ConfigResource::Broker(Some(BrokerId(1)));
+    for (resource, value, eligible) in [
+        (&topic, Some("1"), &[][..]),
+        (&topic, Some("3"), &[2]),
+        (&all, Some("1"), &[]),
+        (&all, None, &[]),
+        (&leader, Some("1"), &[]),
+    ] {
+        for lowers_first in [false, true] {
+            let mut cluster = Cluster::new(3);
+            set_min_isr(&mut cluster, all.clone(), Some("2"));
+            cluster.create("t", &[1, 2], &[]);
+            if lowers_first {
+                set_min_isr(&mut cluster, resource.clone(), value);
+            }
+            cluster.fence(2);
+            set_min_isr(&mut cluster, resource.clone(), value);
+            let p = cluster.partition("t");
+            assert_eq!(p.eligible_leader_replicas, ids(eligible), "{resource:?}");
+            cluster.fence(1);
+            cluster.unfence(2);
+            let leader = cluster.partition("t").leader;
+            assert_eq!(leader, ids(eligible).pop(), "{resource:?}");
+        }
+    }
+}
+
+#[test]
+fn a_lower_minimum_keeps_the_eligible_replicas_of_an_offline_partition_until_one_leads() {
+    let mut cluster = Cluster::new(3);
+    cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
+    cluster.fence(2);
+    cluster.fence(1);
+    set_min_isr(&mut cluster, ConfigResource::Topic("t".into()), Some("1"));
+    let eligible = &cluster.partition("t").eligible_leader_replicas;
+    assert_eq!(*eligible, ids(&[2, 1]));
+    cluster.unfence(2);
+    let p = cluster.partition("t");
+    assert_eq!((p.leader, p.leader_recovering), (Some(BrokerId(2)), false));
+    assert_eq!(p.eligible_leader_replicas, ids(&[]));
+}
+
 #[test]
 fn unclean_election_happens_only_where_it_is_allowed() {
     let mut cluster = Cluster::new(2);

@@ -1,0 +1,74 @@
+//! The `min.insync.replicas` that decides about eligible leader replicas (KIP-966).
+//!
+//! A replica outside the ISR stays eligible only while the leader commits nothing. So the controller must not assume
+//! a higher minimum than the leader has, and a lower minimum ends the eligibility in the same decision.
+
+use std::collections::BTreeMap;
+
+use super::ControllerContext;
+use crate::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::record::{ConfigResource, MetadataRecord};
+
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
+
+fn min_isr_in(configs: &BTreeMap<String, String>) -> Option<usize> {
+    configs.get(MIN_ISR)?.trim().parse().ok()
+}
+
+/// The lowest minimum that any broker applies to the topic. The controller knows no broker's file but its own.
+pub(super) fn lowest_min_isr(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    topic: &TopicImage,
+) -> usize {
+    let of_broker = |id| min_isr_in(image.configs(&ConfigResource::Broker(id)));
+    let of_brokers = || {
+        let default = of_broker(None).or_else(|| min_isr_in(&context.broker.file));
+        let own = image.brokers.keys().map(|id| of_broker(Some(*id)));
+        // `None` stands for Kafka's default of 1, and is the smallest value.
+        own.map(|own| own.or(default)).min().flatten()
+    };
+    let min_isr = min_isr_in(image.topic_configs(&topic.name)).or_else(of_brokers);
+    min_isr.unwrap_or(1).max(1)
+}
+
+/// Whether the leader may advance the high watermark.
+pub(super) fn may_commit(state: &PartitionImage, min_isr: usize) -> bool {
+    state.isr.len() >= min_isr.min(state.replicas.len())
+}
+
+/// The records that end the eligibility of replicas whose leaders may commit after `changes` to `resource`.
+pub(super) fn end_eligibility(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    resource: &ConfigResource,
+    changes: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let is_min_isr = |record: &&MetadataRecord| matches!(record, MetadataRecord::Config { key, .. } if key == MIN_ISR);
+    let Some(change) = changes.iter().find(is_min_isr) else {
+        return Vec::new();
+    };
+    let mut image = image.clone();
+    image.apply(change.clone());
+    let topics: Vec<_> = match resource {
+        ConfigResource::Topic(name) => image.topic(name).into_iter().collect(),
+        _ => image.topics().collect(),
+    };
+    let mut records = Vec::new();
+    for topic in topics {
+        let min_isr = lowest_min_isr(&image, context, topic);
+        for (partition, state) in &topic.partitions {
+            if may_commit(state, min_isr) && !state.eligible_leader_replicas.is_empty() {
+                let mut state = PartitionImage::clone(state);
+                state.eligible_leader_replicas.clear();
+                state.partition_epoch += 1;
+                records.push(MetadataRecord::Partition {
+                    topic_id: topic.id,
+                    partition: *partition,
+                    state,
+                });
+            }
+        }
+    }
+    records
+}
