@@ -5,13 +5,12 @@ use strandline_types::{
     BrokerId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition,
 };
 
+use super::min_isr::MIN_ISR;
 use super::placement::Placer;
 use super::{Command, ConfigChange, ConfigOperation, Reassignment};
 use crate::config::keys::{self, NumberKey};
 use crate::config::{BrokerConfig, topic_value};
 use crate::{ClusterImage, ConfigResource, PartitionImage};
-
-const MIN_ISR: &str = "min.insync.replicas";
 
 /// An internal topic, and the settings that shape it.
 #[derive(Clone, Copy, Debug)]
