@@ -25,6 +25,7 @@ use strandline_types::sync::Mutex;
 use strandline_types::{BrokerId, LeaderEpoch, Offset};
 
 use super::handle::Partition;
+use super::table::PartitionManager;
 
 /// The last leader epoch and the end offset of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,8 +143,8 @@ impl LostRecords {
         self.has_resigned.store(false, Ordering::Release);
     }
 
-    /// Notes metadata in which this replica does not lead.
-    pub fn note_isr(&self, partition_epoch: i32, is_in_sync: bool) {
+    /// Notes metadata in which another replica leads. Returns whether a loss has ended.
+    pub fn note_isr(&self, partition_epoch: i32, is_in_sync: bool) -> bool {
         if is_in_sync {
             self.is_suspect.store(false, Ordering::Release);
         }
@@ -151,9 +152,10 @@ impl LostRecords {
         if partition_epoch >= loss.partition_epoch {
             loss.has_stayed_in_sync &= is_in_sync;
             if is_in_sync && !loss.has_stayed_in_sync {
-                *loss = Loss::default();
+                return std::mem::take(&mut *loss).committed_end > 0;
             }
         }
+        false
     }
 
     /// The replica leads.
@@ -196,6 +198,25 @@ impl Partition {
         let lost = &self.lost_records;
         if lost.note_truncation(partition_epoch, follower, truncation, high_watermark) {
             tracing::warn!(partition = %self.topic_partition, high_watermark, "the leader's epochs contradict committed records; the replica resigns if it is elected before it has copied them again");
+        }
+    }
+}
+
+impl PartitionManager {
+    /// Ends the loss of a replica that has joined the ISR of another leader.
+    pub(super) fn note_isr(self: &Arc<Self>, partition: &Partition, state: &PartitionImage) {
+        // The ISR of a partition without a leader shows no recovery.
+        if state.leader.is_none_or(|leader| leader == self.node_id) {
+            return;
+        }
+        let is_in_sync = state.isr.contains(&self.node_id);
+        if partition
+            .lost_records
+            .note_isr(state.partition_epoch, is_in_sync)
+        {
+            // After an unclean election, the old high watermark does not describe the new records.
+            let (manager, log_dir) = (self.clone(), partition.log_dir());
+            tokio::spawn(async move { manager.checkpoint(log_dir).await });
         }
     }
 }

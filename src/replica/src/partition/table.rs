@@ -284,12 +284,7 @@ impl PartitionManager {
                 }
                 let old_state = old_topic.and_then(|t| t.partitions.get(number));
                 if brokers_changed || old_state.is_none_or(|old| !Arc::ptr_eq(old, state)) {
-                    if state.leader != Some(self.node_id) {
-                        let is_in_sync = state.isr.contains(&self.node_id);
-                        known
-                            .lost_records
-                            .note_isr(state.partition_epoch, is_in_sync);
-                    }
+                    self.note_isr(known, state);
                     to_assign.push((known.clone(), self.assignment(&image, known, state)));
                 }
             }
