@@ -2,6 +2,9 @@
 //!
 //! No CRC covers the epoch of a batch. Epochs never decrease, so a batch is corrupt if its epoch is
 //! below one on which an earlier batch and the stored lineage agree. Such a batch changes nothing.
+//!
+//! The stored lineage is complete below the recovery point. A single batch there that contradicts it
+//! is corrupt too. If several do, the lineage is the more likely to be wrong, and they correct it.
 
 use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::batch::BatchHeader;
@@ -11,7 +14,13 @@ use crate::segment::Segment;
 
 pub(crate) struct EpochScan<'a> {
     stored: LeaderEpochs,
-    pub epochs: LeaderEpochs,
+    /// With every batch.
+    epochs: LeaderEpochs,
+    recovery_point: Offset,
+    /// Without the batches below the recovery point.
+    vouched: LeaderEpochs,
+    /// The batches below the recovery point that contradict `stored`.
+    contradictions: usize,
     /// The last epoch on which a batch and the stored lineage agree.
     agreed: Option<LeaderEpoch>,
     /// The segment before the walk. Its first header is read only if a batch contradicts `stored`.
@@ -19,9 +28,17 @@ pub(crate) struct EpochScan<'a> {
 }
 
 impl<'a> EpochScan<'a> {
-    pub fn begin(stored: LeaderEpochs, before: Option<&'a Segment>) -> Self {
+    /// `recovery_point` is 0 if none vouches for `stored`.
+    pub fn begin(
+        stored: LeaderEpochs,
+        recovery_point: Offset,
+        before: Option<&'a Segment>,
+    ) -> Self {
         Self {
             epochs: stored.clone(),
+            recovery_point,
+            vouched: stored.clone(),
+            contradictions: 0,
             stored,
             agreed: None,
             before,
@@ -40,9 +57,25 @@ impl<'a> EpochScan<'a> {
             let epoch = first.map(|first| LeaderEpoch(first.partition_leader_epoch));
             self.agreed = self.agreed.max(epoch);
         }
+        let is_vouched = header.end_offset() <= self.recovery_point;
+        let stored = self.stored.epoch_of(header.last_offset());
+        if is_vouched && stored.is_some_and(|stored| stored != epoch) {
+            self.contradictions += 1;
+        }
         if Some(epoch) >= self.agreed {
             let offsets = header.base_offset..header.end_offset();
-            self.epochs.observe(epoch, offsets, previous_end);
+            self.epochs.observe(epoch, offsets.clone(), previous_end);
+            if !is_vouched {
+                self.vouched.observe(epoch, offsets, previous_end);
+            }
+        }
+    }
+
+    pub fn finish(self) -> LeaderEpochs {
+        if self.contradictions == 1 {
+            self.vouched
+        } else {
+            self.epochs
         }
     }
 

@@ -273,3 +273,47 @@ fn a_log_that_was_copied_into_a_cleanly_stopped_directory_gets_its_last_epochs()
         assert_eq!(log.unwrap().epochs().entries(), right);
     }
 }
+
+#[test]
+fn no_corrupt_epoch_below_the_recovery_point_changes_the_lineage() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), &[]);
+    let epochs = [0, 0, 2, 3, 3, 6];
+    let batches: Vec<_> = (0..).zip(epochs).collect();
+    follow(&mut log, &batches);
+    flush(&mut log);
+    log.epoch_checkpoint().store().unwrap();
+    let right = log.epochs().clone();
+    let batch_bytes = keyed("k").bytes.len() as u64;
+    for (offset, epoch) in batches {
+        let position = offset as u64 * batch_bytes + EPOCH_FIELD;
+        for corrupt in (-1..8).chain([64, i32::MAX]) {
+            overwrite(directory.path(), 0, position, &corrupt.to_be_bytes());
+            for clean in [false, true] {
+                let options = OpenOptions {
+                    recovery_point: 6,
+                    clean,
+                    ..OpenOptions::new(config())
+                };
+                let log =
+                    PartitionLog::open(TopicPartition::new("t", 0), directory.path(), options);
+                assert_eq!(*log.unwrap().epochs(), right, "{offset}: {corrupt}");
+            }
+        }
+        overwrite(directory.path(), 0, position, &epoch.to_be_bytes());
+    }
+}
+
+#[test]
+fn several_batches_below_the_recovery_point_correct_a_stale_lineage() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path(), &[]);
+    follow(&mut log, &[(0, 0), (1, 2), (2, 2)]);
+    log.repair_epochs(lineage(&[(0, 0)])).unwrap();
+    let options = OpenOptions {
+        recovery_point: 3,
+        ..OpenOptions::new(config())
+    };
+    let log = PartitionLog::open(TopicPartition::new("t", 0), directory.path(), options);
+    assert_eq!(log.unwrap().epochs().entries(), lineage(&[(0, 0), (2, 1)]));
+}

@@ -131,7 +131,8 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
     let mut log_end_offset = bases[first_to_walk];
     let mut scan = AbortedScan::begin(producers, first_to_walk, log_end_offset);
     let before = first_to_walk.checked_sub(1).and_then(|at| segments.get(at));
-    let mut epochs = EpochScan::begin(epochs, before.map(Arc::as_ref));
+    let vouched_end = if lost { 0 } else { verify_above };
+    let mut epochs = EpochScan::begin(epochs, vouched_end, before.map(Arc::as_ref));
     let mut bytes_since_index_entry = 0;
     for (at, segment) in segments.iter().enumerate().skip(first_to_walk) {
         if at > first_to_walk {
@@ -158,7 +159,7 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
         log_end_offset = end.end_offset;
         bytes_since_index_entry = end.bytes_since_index_entry;
     }
-    let mut epochs = epochs.epochs;
+    let mut epochs = epochs.finish();
     epochs.truncate_from_end(log_end_offset.max(1));
     Ok(Recovered {
         segments,

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use strandline_client::Client;
 use strandline_tests::{TestBroker, TestCluster, eventually};
 use strandline_wire::batch::split_batches;
@@ -375,8 +376,17 @@ async fn a_follower_that_rejects_cached_bytes_makes_the_leader_repair_them() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_a_corrupt_epoch_makes_truncate_does_not_lead_without_the_batch() {
+/// The last batch of `t`, whose epoch is corrupt on broker 1. Both replicas are stopped.
+struct CorruptEpoch {
+    cluster: TestCluster,
+    written: Vec<Bytes>,
+    /// The segment of each replica.
+    files: [PathBuf; 2],
+    intact: Vec<u8>,
+    position: usize,
+}
+
+async fn corrupt_last_epoch() -> CorruptEpoch {
     crate::expected_errors::allow_corrupt_log();
     let mut cluster = TestCluster::start(3, &[("min.insync.replicas", "2")]).await;
     cluster.create_on("t", &[1, 2]).await;
@@ -390,18 +400,67 @@ async fn a_follower_that_a_corrupt_epoch_makes_truncate_does_not_lead_without_th
     // Both replicas stay eligible.
     cluster.stop(2).await;
     cluster.stop(1).await;
-    let [first, second] = [1, 2].map(|id| cluster.path(id).join(format!("log/t-0/{:020}.log", 0)));
-    let intact = fs::read(&first).unwrap();
-    let last_batch = split_batches(&intact).last().unwrap().unwrap().0;
+    let files = [1, 2].map(|id| cluster.path(id).join(format!("log/t-0/{:020}.log", 0)));
+    let intact = fs::read(&files[0]).unwrap();
+    let position = split_batches(&intact).last().unwrap().unwrap().0;
     let mut bytes = intact.clone();
-    // The epoch keeps the order of epochs. No follower accepts it, so the batch stays missing.
-    bytes[last_batch + 15] ^= 64;
-    fs::write(&first, bytes).unwrap();
+    // The epoch keeps the order of epochs.
+    bytes[position + 15] ^= 64;
+    fs::write(&files[0], bytes).unwrap();
+    CorruptEpoch {
+        cluster,
+        written,
+        files,
+        intact,
+        position,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_epoch_of_the_leaders_last_batch_truncates_nothing_and_is_repaired() {
+    let CorruptEpoch {
+        mut cluster,
+        written,
+        files: [first, second],
+        intact,
+        ..
+    } = corrupt_last_epoch().await;
+    cluster.resume(1).await;
+    cluster.wait_for("t", "1 leads", |p| p.leader == 1).await;
+    cluster.resume(2).await;
+    cluster
+        .wait_for("t", "2 is in sync", |p| p.isr.len() == 2)
+        .await;
+    assert_eq!(fs::read(&second).unwrap(), intact);
+
+    eventually("a read has led to the repair", || async {
+        let mut client = cluster.client(1).await;
+        let _ = client.fetch("t", 0, 29, 100_000, Duration::ZERO).await;
+        (fs::read(&first).unwrap() == intact).then_some(())
+    })
+    .await;
+    let leader = cluster.wait_until_in_sync("t").await;
+    let mut client = cluster.client(leader).await;
+    assert_eq!(read_all(&mut client, "t", 0).await, written);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_a_corrupt_epoch_makes_truncate_does_not_lead_without_the_batch() {
+    let CorruptEpoch {
+        mut cluster,
+        written,
+        files: [first, second],
+        position,
+        ..
+    } = corrupt_last_epoch().await;
+    // The leader takes its epochs from the batches. No follower accepts the last one, so it stays missing.
+    fs::remove_file(first.with_file_name("leader-epoch-checkpoint")).unwrap();
     cluster.resume(1).await;
     cluster.wait_for("t", "1 leads", |p| p.leader == 1).await;
     cluster.resume(2).await;
     eventually("the follower has truncated", || async {
-        (fs::metadata(&second).unwrap().len() == last_batch as u64).then_some(())
+        (fs::metadata(&second).unwrap().len() == position as u64).then_some(())
     })
     .await;
 
