@@ -18,6 +18,7 @@
 mod aborted_scan;
 mod checked;
 mod checkpoint;
+mod clean_shutdown;
 mod compaction;
 mod config;
 mod corruption;

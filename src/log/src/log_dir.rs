@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strandline_types::{base64_id, parse_base64_id};
+use strandline_types::sync::Mutex;
+use strandline_types::{BrokerEpoch, base64_id, parse_base64_id};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -19,6 +20,7 @@ use crate::checkpoint::{
     OffsetCheckpoint, read_offset_checkpoint, sync_directory, write_atomically,
     write_offset_checkpoint,
 };
+use crate::clean_shutdown::{read_broker_epoch, write_marker};
 use crate::directory_place::DirectoryPlace;
 use crate::durability::FileId;
 use crate::file_systems::file_systems;
@@ -58,6 +60,7 @@ pub struct LogDir {
     pub space: Arc<DiskSpace>,
     /// The last stop was clean.
     pub clean: bool,
+    broker_epoch: Mutex<Option<BrokerEpoch>>,
     lock: File,
     pub(crate) lock_id: FileId,
     place: DirectoryPlace,
@@ -168,6 +171,7 @@ impl LogDir {
         let restored = crate::journal::replay(path).map_err(io)?;
         let marker = path.join(CLEAN_SHUTDOWN);
         let clean = marker.exists();
+        let broker_epoch = Mutex::new(read_broker_epoch(&marker));
         if clean {
             fs::remove_file(&marker).map_err(io)?;
             sync_directory(path).map_err(io)?;
@@ -187,6 +191,7 @@ impl LogDir {
             directory_id,
             space: Arc::new(space),
             clean,
+            broker_epoch,
             lock_id: FileId::of(&lock.metadata().map_err(io)?),
             lock,
             place: DirectoryPlace::of(path).map_err(io)?,
@@ -281,7 +286,19 @@ impl LogDir {
     pub fn mark_clean(&self) -> io::Result<()> {
         // No flush of a log covers the indexes of its active segment.
         self.sync()?;
-        write_atomically(&self.path.join(CLEAN_SHUTDOWN), b"{\"version\":0}\n")
+        write_marker(&self.path.join(CLEAN_SHUTDOWN), self.broker_epoch())
+    }
+
+    /// The registration that has last used this directory. At a start, only a clean stop tells it.
+    #[doc(hidden)]
+    pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
+        *self.broker_epoch.lock()
+    }
+
+    /// The next clean stop stores the value.
+    #[doc(hidden)]
+    pub fn set_broker_epoch(&self, epoch: Option<BrokerEpoch>) {
+        *self.broker_epoch.lock() = epoch;
     }
 
     /// Writes and flushes one byte of the lock file, which shows whether the disk responds. Blocks.

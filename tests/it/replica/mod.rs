@@ -15,6 +15,7 @@ pub(crate) mod producers;
 pub(crate) mod recovery;
 mod removed_segments;
 pub(crate) mod replica_life_cycle;
+mod restored_backups;
 pub(crate) mod roll_jitter;
 pub(crate) mod stale_leaders;
 mod stray_directories;

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use strandline_log::{LogDir, LogDirError};
 use strandline_metadata::config::keys;
-use strandline_metadata::controller::{Command, FoundReplica, Refusal, Registration};
+use strandline_metadata::controller::{
+    Command, FoundReplica, OUTDATED_DIRECTORIES, Refusal, Registration,
+};
 use strandline_metadata::{BrokerImage, ClusterImage, Listener};
 use strandline_node::Node;
 use strandline_quorum::{Quorum, SubmitError};
@@ -76,41 +78,20 @@ fn epoch_in(image: &ClusterImage, id: BrokerId) -> BrokerEpoch {
     broker.map_or(BrokerEpoch(-1), |broker| broker.epoch)
 }
 
-/// Registers, and waits for a controller without a deadline. Adopts the cluster's id unless one is
-/// `known`.
-async fn submit_registration(
+/// Submits a command, and waits for a controller without a deadline.
+async fn submit(
     quorum: &Quorum,
-    registration: &mut Registration,
-    found: &[FoundReplica],
-    known: Option<&str>,
-) -> Result<Arc<ClusterImage>, LifecycleError> {
+    command: Command,
+) -> Result<Result<Arc<ClusterImage>, Refusal>, LifecycleError> {
     let mut warned_at = Instant::now();
-    let mut duplicate_since: Option<Instant> = None;
     loop {
-        let command = Command::RegisterBroker(registration.clone(), found.to_vec());
         let submitted = tokio::select! {
-            submitted = quorum.submit(command) => submitted,
+            submitted = quorum.submit(command.clone()) => submitted,
             reason = quorum.refused() => return Err(LifecycleError::Duplicate(reason)),
         };
         match submitted {
-            Ok(change) => return Ok(change.image),
-            Err(SubmitError::Refused(Refusal::InconsistentClusterId(found))) => {
-                if let Some(wanted) = known {
-                    let wanted = wanted.to_owned();
-                    return Err(LifecycleError::Cluster { found, wanted });
-                }
-                registration.cluster_id = found;
-            }
-            Err(SubmitError::Refused(Refusal::DuplicateBroker(reason))) => {
-                // The predecessor may have crashed without closing its connections.
-                if duplicate_since.get_or_insert_with(Instant::now).elapsed() > DUPLICATE_TIMEOUT {
-                    return Err(LifecycleError::Duplicate(reason));
-                }
-                tokio::time::sleep(RETRY).await;
-            }
-            Err(SubmitError::Refused(error)) => {
-                return Err(LifecycleError::Register(error.to_string()));
-            }
+            Ok(change) => return Ok(Ok(change.image)),
+            Err(SubmitError::Refused(refusal)) => return Ok(Err(refusal)),
             Err(SubmitError::Unavailable(reason)) => {
                 if warned_at.elapsed() > WARNING_INTERVAL {
                     warned_at = Instant::now();
@@ -119,6 +100,64 @@ async fn submit_registration(
                 }
                 tokio::time::sleep(RETRY).await;
             }
+        }
+    }
+}
+
+/// Whether the broker has registered again since the clean stop that has left these directories.
+async fn are_outdated(
+    quorum: &Quorum,
+    id: BrokerId,
+    log_dirs: &LogDirs,
+) -> Result<bool, LifecycleError> {
+    let epochs: Option<Vec<_>> = log_dirs.dirs.iter().map(LogDir::broker_epoch).collect();
+    // A disk that has missed a start is older than the others.
+    let Some(stopped) = epochs.into_iter().flatten().max() else {
+        return Ok(false);
+    };
+    // An empty command returns a current image, also from a controller that knows no read index.
+    let image = submit(quorum, Command::AlterQuotas(Vec::new())).await?;
+    let image = image.map_err(|refusal| LifecycleError::Register(refusal.to_string()))?;
+    Ok(image.brokers.get(&id).is_some_and(|last| {
+        let was_used = |dir: &LogDir| last.log_dirs.contains(&dir.directory_id);
+        last.epoch > stopped && log_dirs.dirs.iter().any(was_used)
+    }))
+}
+
+fn set_epoch_of(log_dirs: &LogDirs, epoch: Option<BrokerEpoch>) {
+    for dir in &log_dirs.dirs {
+        dir.set_broker_epoch(epoch);
+    }
+}
+
+/// Registers, and waits for a controller without a deadline. Adopts the cluster's id unless one is
+/// `known`.
+async fn submit_registration(
+    quorum: &Quorum,
+    registration: &mut Registration,
+    found: &[FoundReplica],
+    known: Option<&str>,
+) -> Result<Arc<ClusterImage>, LifecycleError> {
+    let mut duplicate_since: Option<Instant> = None;
+    loop {
+        let command = Command::RegisterBroker(registration.clone(), found.to_vec());
+        match submit(quorum, command).await? {
+            Ok(image) => return Ok(image),
+            Err(Refusal::InconsistentClusterId(found)) => {
+                if let Some(wanted) = known {
+                    let wanted = wanted.to_owned();
+                    return Err(LifecycleError::Cluster { found, wanted });
+                }
+                registration.cluster_id = found;
+            }
+            Err(Refusal::DuplicateBroker(reason)) => {
+                // The predecessor may have crashed without closing its connections.
+                if duplicate_since.get_or_insert_with(Instant::now).elapsed() > DUPLICATE_TIMEOUT {
+                    return Err(LifecycleError::Duplicate(reason));
+                }
+                tokio::time::sleep(RETRY).await;
+            }
+            Err(error) => return Err(LifecycleError::Register(error.to_string())),
         }
     }
 }
@@ -159,6 +198,15 @@ impl Lifecycle {
             defers_flushes: Some(settings.file().number_of(keys::LOG_FLUSH_INTERVAL_MESSAGES) > 1),
         };
         let found = log_dirs.found_replicas();
+        if are_outdated(quorum, id, log_dirs).await? {
+            tracing::warn!(
+                "the log directories are a copy from before this broker's last start; a replica leads only after it has caught up, unless it is the only one"
+            );
+            registration.log_dirs.push(OUTDATED_DIRECTORIES);
+        } else {
+            // A stop may leave the result of the registration unknown.
+            set_epoch_of(log_dirs, None);
+        }
         let image =
             submit_registration(quorum, &mut registration, &found, known.as_deref()).await?;
         let cluster_id = image.cluster_id.clone().unwrap_or_default();
@@ -166,6 +214,10 @@ impl Lifecycle {
             dir.adopt_cluster_id(settings.node_id, &cluster_id)?;
         }
         node.set_broker_epoch(epoch_in(&image, id));
+        set_epoch_of(log_dirs, Some(node.broker_epoch()));
+        registration
+            .log_dirs
+            .retain(|id| *id != OUTDATED_DIRECTORIES);
         // `CordonReport` logs a failure, and retries.
         let _ = super::cordon::report_cordon(&node).await;
         registration.cluster_id = cluster_id;
@@ -256,9 +308,11 @@ impl Lifecycle {
         let mut registration = self.registration.clone();
         let known = registration.cluster_id.clone();
         let quorum = &self.node.quorum;
+        set_epoch_of(&partitions.log_dirs, None);
         let image = submit_registration(quorum, &mut registration, &found, Some(&known)).await?;
         let epoch = epoch_in(&image, registration.id);
         self.node.set_broker_epoch(epoch);
+        set_epoch_of(&partitions.log_dirs, Some(epoch));
         tracing::info!(epoch = epoch.0, "this broker has registered again");
         Ok(())
     }

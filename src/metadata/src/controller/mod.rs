@@ -54,7 +54,7 @@ pub use partitions::{ElectionKind, IsrChange, imbalanced_partitions};
 pub use quotas::QuotaChange;
 pub use reassignment::Reassignment;
 pub use recovery::{RecoveryCommand, check_restored};
-pub use registration::{FoundReplica, Registration};
+pub use registration::{FoundReplica, OUTDATED_DIRECTORIES, Registration};
 pub use remote::RemoteLogCut;
 pub use remote_pages::{NewPage, TakenFromPage};
 pub(crate) use remote_store::parse_store_value;

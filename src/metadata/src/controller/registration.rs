@@ -18,6 +18,11 @@ use crate::features::founding_levels;
 use crate::image::{BrokerImage, ClusterImage, PartitionImage};
 use crate::record::{ConfigResource, Listener, MetadataRecord};
 
+/// Among a registration's `log_dirs`, says that they are a copy from before the broker's last incarnation. No directory
+/// has this id.
+#[doc(hidden)]
+pub const OUTDATED_DIRECTORIES: Uuid = Uuid::max();
+
 /// A broker's new incarnation.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct Registration {
@@ -60,7 +65,7 @@ enum Fate {
     Here,
     /// Its log directory is not there and may come back.
     Away,
-    /// Its log directory was replaced by a new one.
+    /// Its log directory was replaced by a new one, or by an outdated copy.
     Lost,
 }
 
@@ -106,6 +111,7 @@ pub(super) fn register(
     }
     records.extend(admit_registration(image, &new)?);
     let mut log_dirs = new.log_dirs.clone();
+    log_dirs.retain(|id| *id != OUTDATED_DIRECTORIES);
     if let Some(before) = image.brokers.get(&new.id) {
         if before.incarnation == new.incarnation {
             return Ok(records);
@@ -118,7 +124,7 @@ pub(super) fn register(
             .collect();
         let directories = Directories {
             any_missing: !missing.is_empty(),
-            any_new: new.log_dirs.iter().any(|d| !before.log_dirs.contains(d)),
+            any_new: log_dirs.iter().any(|d| !before.log_dirs.contains(d)),
         };
         let (changes, any_away) = begin_again(image, context, &new, found, directories);
         records.extend(changes);
@@ -164,6 +170,7 @@ fn begin_again(
     let found: BTreeMap<TopicIdPartition, bool> =
         found.iter().map(|f| (f.partition, f.has_records)).collect();
     let id = new.id;
+    let is_outdated = new.log_dirs.contains(&OUTDATED_DIRECTORIES);
     let is_active = |other| other != id && image.is_active(other);
     let mut records = Vec::new();
     let mut any_away = false;
@@ -177,7 +184,11 @@ fn begin_again(
                 partition: *number,
             };
             let has_records = found.get(&tp).copied();
-            let fate = fate(directories, has_records.is_some(), relies_on(partition, id));
+            let fate = match fate(directories, has_records.is_some(), relies_on(partition, id)) {
+                // As a leader, the copy would make the other replicas truncate their newer records.
+                Fate::Here if is_outdated && partition.replicas.len() > 1 => Fate::Lost,
+                fate => fate,
+            };
             let lost = image.lost_replicas(tp);
             let mut change = PartitionChange::of(image, tp, partition, rules, &is_active);
             change.state.offline_replicas.retain(|r| *r != id);
@@ -192,8 +203,9 @@ fn begin_again(
                     change.state.eligible_leader_replicas.push(id);
                 }
                 Fate::Here
-                    if !new.clean_start
-                        && (!rules.flushed || defers_flushes(image, new, &topic.name)) =>
+                    if is_outdated
+                        || !new.clean_start
+                            && (!rules.flushed || defers_flushes(image, new, &topic.name)) =>
                 {
                     change.forget(id, Loss::Unflushed);
                 }

@@ -227,3 +227,22 @@ fn an_unclean_election_leaves_no_replica_of_the_old_log_eligible() {
         "broker 2 may have acknowledged records"
     );
 }
+
+#[test]
+fn an_outdated_copy_of_a_broker_leads_only_where_no_other_replica_exists() {
+    let mut cluster = Cluster::new(2);
+    cluster.create("eligible", &[1, 2], &[("min.insync.replicas", "2")]);
+    cluster.create("behind", &[1, 2], &[]);
+    cluster.create("alone", &[1], &[]);
+    cluster.fence(2);
+    cluster.fence(1);
+    cluster.start(1, &[1, OUTDATED_DIRECTORIES.as_u128()], true);
+    assert_eq!(cluster.image.brokers[&BrokerId(1)].log_dirs.len(), 1);
+    assert_eq!(cluster.partition("eligible").leader, None);
+    assert_eq!(cluster.partition("alone").leader, Some(BrokerId(1)));
+    cluster.start(2, &[2], true);
+    assert_eq!(cluster.partition("eligible").leader, Some(BrokerId(2)));
+    assert_eq!(cluster.partition("behind").leader, None);
+    cluster.elect(ElectionKind::Unclean, "behind").unwrap();
+    assert_eq!(cluster.partition("behind").leader, Some(BrokerId(2)));
+}
