@@ -74,7 +74,7 @@ struct Interval {
     anchor: Option<IndexEntry>,
     /// The position of the next indexed batch, which is the last one of the interval.
     last_position: u64,
-    /// That batch ends at this position or earlier.
+    /// The batch ends at this position or earlier.
     end: u64,
 }
 
