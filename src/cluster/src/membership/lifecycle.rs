@@ -14,7 +14,7 @@ use strandline_metadata::controller::{
 };
 use strandline_metadata::{BrokerImage, ClusterImage, Listener};
 use strandline_node::Node;
-use strandline_quorum::{Quorum, SubmitError};
+use strandline_quorum::{Change, Quorum, SubmitError};
 use strandline_replica::partition::{LogDirs, PartitionManager};
 use strandline_types::{BrokerEpoch, BrokerId};
 use thiserror::Error;
@@ -78,20 +78,20 @@ fn epoch_in(image: &ClusterImage, id: BrokerId) -> BrokerEpoch {
     broker.map_or(BrokerEpoch(-1), |broker| broker.epoch)
 }
 
-/// Submits a command, and waits for a controller without a deadline.
-async fn submit(
+/// Repeats `attempt` until a controller responds, without a deadline.
+async fn wait_for_controller<F: Future<Output = Result<Change, SubmitError>>>(
     quorum: &Quorum,
-    command: Command,
+    attempt: impl Fn() -> F,
 ) -> Result<Result<Arc<ClusterImage>, Refusal>, LifecycleError> {
     let mut warned_at = Instant::now();
     loop {
         let submitted = tokio::select! {
-            submitted = quorum.submit(command.clone()) => submitted,
+            submitted = attempt() => submitted,
             reason = quorum.refused() => return Err(LifecycleError::Duplicate(reason)),
         };
         match submitted {
             Ok(change) => return Ok(Ok(change.image)),
-            Err(SubmitError::Refused(refusal)) => return Ok(Err(refusal)),
+            Err(SubmitError::Refused(error)) => return Ok(Err(error)),
             Err(SubmitError::Unavailable(reason)) => {
                 if warned_at.elapsed() > WARNING_INTERVAL {
                     warned_at = Instant::now();
@@ -104,6 +104,22 @@ async fn submit(
     }
 }
 
+/// An empty command brings the controller's image, also if that controller knows no read index.
+async fn read_current_image(quorum: &Quorum) -> Result<Change, SubmitError> {
+    let was_controller = quorum.active_controller_term().is_some();
+    let change = quorum.submit(Command::AlterQuotas(Vec::new())).await?;
+    // A restored controller takes itself for the active one, and answers without a majority.
+    let is_own = was_controller || quorum.active_controller_term().is_some();
+    if !is_own {
+        return Ok(change);
+    }
+    if !quorum.confirm_image(Instant::now()).await {
+        let reason = "no majority of the controllers responds".to_owned();
+        return Err(SubmitError::Unavailable(reason));
+    }
+    quorum.submit(Command::AlterQuotas(Vec::new())).await
+}
+
 /// Whether the broker has registered again since the clean stop that has left these directories.
 async fn are_outdated(
     quorum: &Quorum,
@@ -111,16 +127,15 @@ async fn are_outdated(
     log_dirs: &LogDirs,
 ) -> Result<bool, LifecycleError> {
     let epochs: Option<Vec<_>> = log_dirs.dirs.iter().map(LogDir::broker_epoch).collect();
-    // A disk that has missed a start is older than the others.
+    // A disk that has missed a start is older than the others, so all of them must be here.
     let Some(stopped) = epochs.into_iter().flatten().max() else {
         return Ok(false);
     };
-    // An empty command returns a current image, also from a controller that knows no read index.
-    let image = submit(quorum, Command::AlterQuotas(Vec::new())).await?;
-    let image = image.map_err(|refusal| LifecycleError::Register(refusal.to_string()))?;
+    let image = wait_for_controller(quorum, || read_current_image(quorum)).await?;
+    let image = image.map_err(|error| LifecycleError::Register(error.to_string()))?;
     Ok(image.brokers.get(&id).is_some_and(|last| {
-        let was_used = |dir: &LogDir| last.log_dirs.contains(&dir.directory_id);
-        last.epoch > stopped && log_dirs.dirs.iter().any(was_used)
+        let is_here = |id: &Uuid| log_dirs.dirs.iter().any(|dir| dir.directory_id == *id);
+        last.epoch > stopped && last.log_dirs.iter().all(is_here)
     }))
 }
 
@@ -141,7 +156,7 @@ async fn submit_registration(
     let mut duplicate_since: Option<Instant> = None;
     loop {
         let command = Command::RegisterBroker(registration.clone(), found.to_vec());
-        match submit(quorum, command).await? {
+        match wait_for_controller(quorum, || quorum.submit(command.clone())).await? {
             Ok(image) => return Ok(image),
             Err(Refusal::InconsistentClusterId(found)) => {
                 if let Some(wanted) = known {

@@ -274,7 +274,16 @@ impl<'a> PartitionChange<'a> {
         let is_empty =
             |r: BrokerId| self.emptied.contains(&r) || self.lost == Some((r, Loss::Everything));
         let usable = || order.iter().copied().filter(|r| self.is_usable(*r));
-        usable().find(|r| !is_empty(*r)).or_else(|| usable().next())
+        let emptied = || {
+            self.emptied
+                .iter()
+                .copied()
+                .find(|r| usable().any(|one| one == *r))
+        };
+        usable()
+            .find(|r| !is_empty(*r))
+            .or_else(emptied)
+            .or_else(|| usable().next())
     }
 
     /// The last leader, where no eligible replica is remembered.

@@ -119,7 +119,7 @@ pub(super) fn register(
         let missing: Vec<Uuid> = before
             .log_dirs
             .iter()
-            .filter(|d| !new.log_dirs.contains(d))
+            .filter(|d| !new.log_dirs.contains(d) && **d != OUTDATED_DIRECTORIES)
             .copied()
             .collect();
         let directories = Directories {
@@ -214,7 +214,9 @@ fn begin_again(
             records.extend(change.finish_as_record(topic, *number));
             if fate == Fate::Lost && !lost.contains(&id) {
                 let mut replicas = lost.to_vec();
-                replicas.push(id);
+                // An unclean election prefers the first, and an outdated copy has some records.
+                let has_some = has_records == Some(true);
+                replicas.insert(if has_some { 0 } else { replicas.len() }, id);
                 records.push(MetadataRecord::LostReplicas {
                     partition: tp,
                     replicas,

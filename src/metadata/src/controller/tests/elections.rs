@@ -246,3 +246,16 @@ fn an_outdated_copy_of_a_broker_leads_only_where_no_other_replica_exists() {
     cluster.elect(ElectionKind::Unclean, "behind").unwrap();
     assert_eq!(cluster.partition("behind").leader, Some(BrokerId(2)));
 }
+
+#[test]
+fn an_unclean_election_prefers_an_outdated_copy_to_an_empty_disk() {
+    let mut cluster = Cluster::new(2);
+    cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
+    cluster.fence(2);
+    cluster.fence(1);
+    cluster.start_with(1, &[11], None);
+    cluster.start_with(2, &[2, OUTDATED_DIRECTORIES.as_u128()], Some(&["t"]));
+    assert_eq!(cluster.partition("t").leader, None);
+    cluster.elect(ElectionKind::Unclean, "t").unwrap();
+    assert_eq!(cluster.partition("t").leader, Some(BrokerId(2)));
+}
