@@ -15,7 +15,7 @@ fn min_isr_in(configs: &BTreeMap<String, String>) -> Option<usize> {
     configs.get(MIN_ISR)?.trim().parse().ok()
 }
 
-/// The lowest minimum that any broker applies to the topic. The controller knows no broker's file but its own.
+/// The lowest minimum that a leader of the topic may apply. The controller knows no broker's file but its own.
 pub(super) fn lowest_min_isr(
     image: &ClusterImage,
     context: &ControllerContext,
@@ -24,9 +24,12 @@ pub(super) fn lowest_min_isr(
     let of_broker = |id| min_isr_in(image.configs(&ConfigResource::Broker(id)));
     let of_brokers = || {
         let default = of_broker(None).or_else(|| min_isr_in(&context.broker.file));
-        let own = image.brokers.keys().map(|id| of_broker(Some(*id)));
-        // `None` stands for Kafka's default of 1, and is the smallest value.
-        own.map(|own| own.or(default)).min().flatten()
+        let has_replica = |id| topic.partitions.values().any(|p| p.replicas.contains(id));
+        let own = image
+            .brokers
+            .keys()
+            .filter_map(|id| of_broker(Some(*id)).filter(|_| has_replica(id)));
+        own.chain([default.unwrap_or(1)]).min()
     };
     let min_isr = min_isr_in(image.topic_configs(&topic.name)).or_else(of_brokers);
     min_isr.unwrap_or(1).max(1)
