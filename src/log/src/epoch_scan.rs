@@ -6,6 +6,8 @@
 //! The stored lineage is complete below the recovery point. A single batch there that contradicts it
 //! is corrupt too. If several do, the lineage is the more likely to be wrong, and they correct it.
 
+use std::path::Path;
+
 use strandline_types::{LeaderEpoch, Offset};
 use strandline_wire::batch::BatchHeader;
 
@@ -71,8 +73,9 @@ impl<'a> EpochScan<'a> {
         }
     }
 
-    pub fn finish(self) -> LeaderEpochs {
+    pub fn finish(self, directory: &Path) -> LeaderEpochs {
         if self.contradictions == 1 {
+            tracing::warn!(directory = %directory.display(), "one batch contradicts leader-epoch-checkpoint, and counts as corrupt; if that file is wrong instead, stop the broker and remove the file");
             self.vouched
         } else {
             self.epochs

@@ -159,7 +159,7 @@ pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
         log_end_offset = end.end_offset;
         bytes_since_index_entry = end.bytes_since_index_entry;
     }
-    let mut epochs = epochs.finish();
+    let mut epochs = epochs.finish(directory);
     epochs.truncate_from_end(log_end_offset.max(1));
     Ok(Recovered {
         segments,

@@ -15,7 +15,7 @@
 //! replicas are *suspect* until they have been in sync with a leader or have passed their
 //! `probation`. A checkpoint of their own lists them meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -216,7 +216,9 @@ impl PartitionManager {
         {
             // After an unclean election, the old high watermark does not describe the new records.
             let (manager, log_dir) = (self.clone(), partition.log_dir());
-            tokio::spawn(async move { manager.checkpoint(log_dir).await });
+            self.late_jobs.spawn(HashSet::new(), async move {
+                manager.checkpoint(log_dir).await;
+            });
         }
     }
 }
