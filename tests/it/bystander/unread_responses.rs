@@ -16,10 +16,12 @@ async fn descriptions_that_are_read_slowly_keep_nobody_from_large_responses() {
     let (mut broker, mut bystander) = broker_with_bystander(&[small_buffer]).await;
     let request = frame_of("job", ApiKey::DescribeConfigs, 3, &settings(50));
     let offenders = slow_readers(&broker, 40, &request.repeat(4).into());
-    eventually("the responses hold the pool", || async {
-        (used(&broker, "answers-without-records").await > 48 << 20).then_some(())
-    })
-    .await;
+    for mebibytes in [16, 32, 48] {
+        eventually("the responses fill the pool", || async {
+            (used(&broker, "answers-without-records").await > mebibytes << 20).then_some(())
+        })
+        .await;
+    }
     let request = settings(50);
     let describing = call_as(&broker, "other", (ApiKey::DescribeConfigs, 3), &request);
     let described = tokio::time::timeout(strandline_tests::PATIENCE, describing).await;

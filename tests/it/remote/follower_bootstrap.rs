@@ -185,7 +185,9 @@ async fn a_new_replica_confirms_the_segments_of_a_page_that_the_store_throttles(
     let mut scene = Scene::new().await;
     scene.configure(&[TINY_SEGMENTS[1]]).await;
     scene.values = produce(&mut scene.cluster.client(1).await, "t", 2000, 200).await;
-    scene.await_uploads(1, 1990).await;
+    for end in [500, 1000, 1500, 1990] {
+        scene.await_uploads(1, end).await;
+    }
     eventually("the oldest segments are in a page", || async {
         let image = scene.cluster.quorum(2).image();
         let (_, log) = image.remote_logs().next()?;

@@ -10,6 +10,7 @@ use strandline_tests::{TestBroker, TestCluster, eventually};
 use strandline_wire::batch::split_batches;
 use strandline_wire::special_timestamp::LATEST_TIERED;
 
+use crate::cluster::three_brokers::reassign;
 use crate::recovery::{ON_REQUEST, filled, offset_of, take_point, values_of, wait_for_offset};
 use crate::{TIERED, produce, read_all, run_tool, value_of};
 
@@ -433,12 +434,10 @@ async fn a_corrupt_epoch_of_the_leaders_last_batch_truncates_nothing_and_is_repa
         .await;
     assert_eq!(fs::read(&second).unwrap(), intact);
 
-    eventually("a read has led to the repair", || async {
-        let mut client = cluster.client(1).await;
-        let _ = client.fetch("t", 0, 29, 100_000, Duration::ZERO).await;
-        (fs::read(&first).unwrap() == intact).then_some(())
-    })
-    .await;
+    // A new follower rejects the batch, which makes the leader check it.
+    let mut connection = cluster.connection(1).await;
+    assert_eq!(reassign(&mut connection, Some(&[1, 2, 3])).await, 0);
+    wait_for_repair(&(first, intact)).await;
     let leader = cluster.wait_until_in_sync("t").await;
     let mut client = cluster.client(leader).await;
     assert_eq!(read_all(&mut client, "t", 0).await, written);
