@@ -118,7 +118,7 @@ def operate(node: Node) -> None:
     """The requests of an operator and of the console."""
     for path in ["/tier/status", "/tier/usage", "/cluster/status", "/links"]:
         http(node, path)
-    http(node, "/console/api/search", {"topic": "lasting0", "direction": "forward", "limit": 10})
+    http(node, "/console/api/search", {"topic": "lasting0", "direction": "forward", "limit": 10, "max_bytes": 1 << 20, "max_seconds": 10})
 
 
 def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
