@@ -56,7 +56,7 @@ TOLERANCE = 1.05
 # A pool of a few hundred kilobytes varies by more than the tolerance.
 POOL_ALLOWANCE_MB = 0.2
 # These pools fill up to their limits by design. The metadata log shrinks only with each snapshot.
-CACHES = re.compile(r" (remote-\S+|read-buffers|write-buffers|uploads|relay|metadata-log) MB$")
+CACHES = re.compile(r" (remote-\S+|read-buffers|write-buffers|relay|metadata-log) MB$")
 HEAP = re.compile(r'^strandline_heap_bytes\{pool="([^"]+)"\} (\S+)$', re.MULTILINE)
 # The features whose counters must keep rising to the end, by their metrics.
 FEATURES = {
@@ -129,7 +129,8 @@ def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
     for node in cluster.nodes:
         scrape = http(node, "/metrics")
         heap = {pool: float(value) / 1e6 for pool, value in HEAP.findall(scrape)}
-        flat[f"node {node.number} rest of the heap MB"] = heap.pop("rest")
+        # A small upload leaves most of its reservation unused, which must not hide growth of the rest.
+        flat[f"node {node.number} rest of the heap MB"] = heap.pop("rest") + heap.pop("uploads")
         flat[f"node {node.number} file descriptors"] = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
         pools |= {f"node {node.number} {pool} MB": megabytes for pool, megabytes in heap.items()}
         for feature, prefix in FEATURES.items():
