@@ -55,7 +55,10 @@ def outage(machine: Machine, proxy: Proxy, partitions: int) -> None:
     before = range(260 * MB // RECORD_BYTES)
     during = range(before.stop, before.stop + OUTAGE_BYTES // RECORD_BYTES)
     options = {"batch.size": 50_000, "linger.ms": 100}
-    send(producer_of(cluster, options), "t", paced(before, partitions, 4 * RATE))
+    # The broker's rate covers up to 80 s, which begin before the outage.
+    steady = 20 * RATE // RECORD_BYTES
+    send(producer_of(cluster, options), "t", paced(before[:-steady], partitions, 4 * RATE))
+    send(producer_of(cluster, options), "t", paced(before[-steady:], partitions, RATE))
     wait_for("the uploads", lambda: metric(cluster.first, "strandline_remote_copy_lag_bytes") == 0, 120)
     assert metric(cluster.first, "strandline_log_evicted_bytes_total") > 0
     free_bytes = shutil.disk_usage(directory).free - RESERVE_BYTES
