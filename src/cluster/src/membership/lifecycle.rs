@@ -108,7 +108,7 @@ async fn wait_for_controller<F: Future<Output = Result<Change, SubmitError>>>(
 async fn read_current_image(quorum: &Quorum) -> Result<Change, SubmitError> {
     let was_controller = quorum.active_controller_term().is_some();
     let change = quorum.submit(Command::AlterQuotas(Vec::new())).await?;
-    // A restored controller takes itself for the active one, and answers without a majority.
+    // A restored controller takes itself for the active one, and responds without a majority.
     let is_own = was_controller || quorum.active_controller_term().is_some();
     if !is_own {
         return Ok(change);

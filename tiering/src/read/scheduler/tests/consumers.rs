@@ -106,7 +106,7 @@ impl Progress {
     }
 }
 
-/// What `streams` keeps beside the scheduler.
+/// The state that `streams` keeps beside the scheduler.
 #[derive(Default)]
 struct Download {
     key: (ReaderId, usize),
