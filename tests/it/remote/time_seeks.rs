@@ -190,7 +190,9 @@ async fn a_seek_into_a_manifest_page_is_remembered_without_the_page() {
     let properties = [NO_BUNDLES, ("strandline.remote.cache.memory.bytes", "0")];
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &properties).await;
     filled(&broker, "t", &TINY_SEGMENTS, 2000).await;
-    wait_for_offset(&broker, "t", EARLIEST_LOCAL, 1990).await;
+    for end in [500, 1000, 1500, 1990] {
+        wait_for_offset(&broker, "t", EARLIEST_LOCAL, end).await;
+    }
     eventually("a seek reads a page", || async {
         let before = s3.count("GET", ".page");
         let number = s3.count("GET", ".log") % 100;
