@@ -23,9 +23,9 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use strandline_client::{Client, Connection};
-use strandline_tests::{S3Server, TestBroker, eventually};
-use strandline_wire::batch::RecordToWrite;
+use strandline_client::{Client, ClientError, Connection};
+use strandline_tests::{PATIENCE, S3Server, TestBroker, eventually};
+use strandline_wire::batch::{Record, RecordToWrite};
 use strandline_wire::compression::Compression;
 use strandline_wire::special_timestamp::*;
 use strandline_wire::{ApiKey, StrBytes};
@@ -117,6 +117,28 @@ async fn topic_id(connection: &mut strandline_client::Connection, topic: &str) -
     let found = answer.topics.iter();
     let mut found = found.filter(|t| t.name.as_ref().is_some_and(|n| n.as_str() == topic));
     found.next().unwrap().topic_id
+}
+
+/// Fetches from partition 0 until a response has records or an error. A response is empty if its wait ends before a
+/// remote read does. The read continues for the next fetch of the same connection.
+async fn fetch_until_result(
+    client: &mut Client,
+    topic: &str,
+    offset: i64,
+    max_bytes: i32,
+) -> Result<Vec<Record>, ClientError> {
+    let began = std::time::Instant::now();
+    let wait = std::time::Duration::from_millis(500);
+    loop {
+        let records = client.fetch(topic, 0, offset, max_bytes, wait).await?;
+        if !records.is_empty() {
+            return Ok(records);
+        }
+        assert!(
+            began.elapsed() < PATIENCE,
+            "only empty responses for {topic} at offset {offset}"
+        );
+    }
 }
 
 /// Reads partition 0 from `offset` to its end and checks that offsets have no gap.

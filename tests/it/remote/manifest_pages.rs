@@ -1,7 +1,6 @@
 //! Old segments whose metadata are in pages of the bucket: read, looked up, deleted and repaired like any others.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use bytes::Bytes;
 use strandline_broker::PartitionVerification;
@@ -11,7 +10,7 @@ use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::LATEST_TIERED;
 
 use crate::replica::log_starts::delete_records;
-use crate::{delete_topic, produce, read_all, timestamp};
+use crate::{delete_topic, fetch_until_result, produce, read_all, timestamp};
 
 /// Each batch of ten records is a segment.
 pub const TINY_SEGMENTS: [(&str, &str); 4] = [
@@ -104,15 +103,7 @@ async fn records_of_a_page_are_read_looked_up_and_deleted_like_others() {
 
 /// Reads one record; `false` where the store is said to have failed.
 async fn reads(client: &mut Client, offset: i64, values: &[Bytes]) -> bool {
-    let wait = Duration::from_millis(500);
-    let mut fetched = client.fetch("t", 0, offset, 1000, wait).await;
-    // A remote read that outlasts its wait is answered without records.
-    for _ in 0..20 {
-        if fetched.as_ref().is_ok_and(Vec::is_empty) {
-            fetched = client.fetch("t", 0, offset, 1000, wait).await;
-        }
-    }
-    match fetched {
+    match fetch_until_result(client, "t", offset, 1000).await {
         Ok(records) => {
             let first = records.into_iter().next().expect("a record");
             assert_eq!(first.offset, offset);

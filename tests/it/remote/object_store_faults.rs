@@ -87,7 +87,7 @@ async fn a_corrupt_remote_byte_is_an_error_and_never_data() {
         produce(&mut client, "t", 1000, 200).await;
         offloaded(&mut client, "t").await;
         s3.corrupt(suffix);
-        let failed = client.fetch("t", 0, 0, 1000, Duration::from_secs(1)).await;
+        let failed = fetch_until_result(&mut client, "t", 0, 1000).await;
         assert!(
             matches!(
                 failed,

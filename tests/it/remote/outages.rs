@@ -9,7 +9,7 @@ use strandline_tests::{Fault, PATIENCE, S3Server, TestBroker, TestCluster, event
 use strandline_wire::special_timestamp::LATEST_TIERED;
 
 use crate::expected_errors::{allow_failing_store, allow_full_directory, allow_lost_prefix};
-use crate::{TIERED, offloaded, produce, read_all, run_tool, topic_id};
+use crate::{TIERED, fetch_until_result, offloaded, produce, read_all, run_tool, topic_id};
 
 const DURING_OUTAGE: (&str, &str) = ("strandline.log.dir.eviction.during.outage", "true");
 const FULL: &str = "9000000000000000";
@@ -158,10 +158,8 @@ impl Site {
             .find(|key| key.contains(&folder) && key.ends_with(".log"));
         self.s3
             .remove(first.unwrap_or_else(|| panic!("{folder}: {keys:?}")));
-        let fetched = client
-            .fetch("gone", 0, 0, 1000, Duration::from_secs(5))
-            .await;
-        assert!(!fetched.is_ok_and(|records| !records.is_empty()));
+        let fetched = fetch_until_result(&mut client, "gone", 0, 1000).await;
+        assert!(fetched.is_err(), "{fetched:?}");
     }
 
     /// Frees the disks, compares the records of `t`, and stops the brokers.

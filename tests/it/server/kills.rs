@@ -33,12 +33,11 @@ async fn earliest(broker: &TestBroker) -> i64 {
     client.list_offset("t", 0, EARLIEST).await.unwrap()
 }
 
-/// The record at the earliest offset can be read, at the first look; returns that offset.
+/// The record at the earliest offset can be read without any error; returns that offset.
 async fn first_readable(broker: &TestBroker) -> i64 {
     let offset = earliest(broker).await;
     let mut client = broker.client().await;
-    let wait = Duration::from_millis(500);
-    let read = client.fetch("t", 0, offset, 100_000, wait).await;
+    let read = fetch_until_result(&mut client, "t", offset, 100_000).await;
     let first = read.as_ref().ok().and_then(|records| records.first());
     assert_eq!(first.map(|record| record.offset), Some(offset), "{read:?}");
     offset
