@@ -20,14 +20,11 @@ async fn offload(broker: &TestBroker, topic: &str) -> Vec<Bytes> {
 }
 
 async fn read_remote(broker: &TestBroker, topic: &str) -> Vec<Bytes> {
-    let wait = std::time::Duration::from_millis(500);
     eventually("remote reads work", || async {
-        let fetched = broker
-            .client()
+        let mut client = broker.client().await;
+        fetch_until_result(&mut client, topic, 0, 100_000)
             .await
-            .fetch(topic, 0, 0, 100_000, wait)
-            .await;
-        fetched.ok().filter(|records| !records.is_empty())
+            .ok()
     })
     .await;
     read_all(&mut broker.client().await, topic, 0).await

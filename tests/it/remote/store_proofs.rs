@@ -286,13 +286,8 @@ async fn a_page_of_many_lines_is_one_line_a_partition_and_is_cut() {
     let page = format!("<html>\n{}</html>", "ERROR forged line\n".repeat(2000));
     s3.inject("GET", "segments", u32::MAX, Fault::Body(404, page));
     for _ in 0..10 {
-        // A fetch is empty if its wait ends before the read has failed.
-        eventually("the fetch fails", || async {
-            let mut client = broker.client().await;
-            let got = client.fetch("flood", 0, 0, 1000, Duration::ZERO).await;
-            got.inspect(|records| assert!(records.is_empty())).err()
-        })
-        .await;
+        let got = fetch_until_result(&mut client, "flood", 0, 1000).await;
+        assert!(got.is_err(), "{got:?}");
     }
     let lines = strandline_tests::logged(&["a remote read failed", "flood-0"]);
     assert_eq!(lines.len(), 1, "{lines:?}");
