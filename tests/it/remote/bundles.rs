@@ -1,6 +1,6 @@
 //! Small segments share objects, which are merged, freed, restored and repaired.
 
-use super::compaction::{COMPACT, becomes, erased, write};
+use super::compaction::{COMPACT, becomes, erased, has, write};
 use crate::recovery::*;
 use crate::remote::manifest_pages::objects;
 use crate::replica::compaction_settings::set;
@@ -19,8 +19,28 @@ fn bundles(broker: &TestBroker) -> Vec<std::path::PathBuf> {
     listed(broker, "segments/shared")
 }
 
-/// Gives the topics `a` and `b` one segment each, in one bundle.
+/// Gives the topics `a` and `b` one segment each, in one bundle. A segment waits only 500 ms for
+/// others, so on a busy machine each may get a bundle of its own. The setup is then repeated.
 async fn shared(properties: &[(&str, &str)]) -> TestBroker {
+    for _ in 0..5 {
+        let mut broker = Box::pin(uploaded(properties)).await;
+        let found = bundles(&broker);
+        assert_eq!(objects(&broker, "log").len(), 0, "{found:?}");
+        if found.len() == 1 {
+            return broker;
+        }
+        let has_one_segment = |path: &std::path::PathBuf| has(path, "APPLE") != has(path, "BANANA");
+        assert!(
+            found.len() == 2 && found.iter().all(has_one_segment),
+            "{found:?}"
+        );
+        broker.stop().await;
+    }
+    panic!("the two segments never share a bundle");
+}
+
+/// Gives the topics `a` and `b` one segment each, whose uploads are due at the same time.
+async fn uploaded(properties: &[(&str, &str)]) -> TestBroker {
     let mut broker = TestBroker::start_tiered(
         &[
             &[
@@ -54,10 +74,6 @@ async fn shared(properties: &[(&str, &str)]) -> TestBroker {
     for topic in ["a", "b"] {
         wait_for_offset(&broker, topic, LATEST_TIERED, 0).await;
     }
-    assert_eq!(
-        (bundles(&broker).len(), objects(&broker, "log").len()),
-        (1, 0)
-    );
     broker
 }
 
