@@ -129,7 +129,11 @@ async fn history(
     .concat();
     filled(broker, "t", configs, 0).await;
     write(broker, "t", &all).await;
-    wait_for_offset(broker, "t", LATEST_TIERED, all.len() as i64 - 100).await;
+    // Each step has its own time limit, because a busy machine needs long for 150 segments.
+    let last = all.len() as i64 - 100;
+    for offset in (1000..last).step_by(1000).chain([last]) {
+        wait_for_offset(broker, "t", LATEST_TIERED, offset).await;
+    }
     (all, values[values.len() - keys..].to_vec())
 }
 
