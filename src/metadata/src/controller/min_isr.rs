@@ -24,12 +24,19 @@ pub(super) fn lowest_min_isr(
     let of_broker = |id| min_isr_in(image.configs(&ConfigResource::Broker(id)));
     let of_brokers = || {
         let default = of_broker(None).or_else(|| min_isr_in(&context.broker.file));
-        let has_replica = |id| topic.partitions.values().any(|p| p.replicas.contains(id));
-        let own = image
+        // This runs for each changed partition, so the usual case must not search the topic.
+        if image
             .brokers
             .keys()
-            .filter_map(|id| of_broker(Some(*id)).filter(|_| has_replica(id)));
-        own.chain([default.unwrap_or(1)]).min()
+            .all(|id| of_broker(Some(*id)).is_none())
+        {
+            return default;
+        }
+        let has_replica = |id| topic.partitions.values().any(|p| p.replicas.contains(id));
+        let leaders = image.brokers.keys().filter(|id| has_replica(*id));
+        leaders
+            .map(|id| of_broker(Some(*id)).or(default).unwrap_or(1))
+            .min()
     };
     let min_isr = min_isr_in(image.topic_configs(&topic.name)).or_else(of_brokers);
     min_isr.unwrap_or(1).max(1)

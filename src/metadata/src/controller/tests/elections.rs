@@ -111,6 +111,29 @@ fn a_replica_is_not_eligible_once_a_lower_minimum_lets_the_leader_commit() {
 }
 
 #[test]
+fn the_own_minimum_of_a_broker_counts_only_for_its_topics() {
+    for (default, own, eligible) in [
+        (None, [Some("2"), Some("2"), None], &[2][..]),
+        (None, [Some("2"), None, Some("2")], &[]),
+        (Some("2"), [None, None, Some("1")], &[2]),
+    ] {
+        let mut cluster = Cluster::new(3);
+        set_min_isr(&mut cluster, ConfigResource::Broker(None), default);
+        for (id, value) in (1..).zip(own) {
+            set_min_isr(
+                &mut cluster,
+                ConfigResource::Broker(Some(BrokerId(id))),
+                value,
+            );
+        }
+        cluster.create("t", &[1, 2], &[]);
+        cluster.fence(2);
+        let p = cluster.partition("t");
+        assert_eq!(p.eligible_leader_replicas, ids(eligible), "{own:?}");
+    }
+}
+
+#[test]
 fn a_lower_minimum_keeps_the_eligible_replicas_of_an_offline_partition_until_one_leads() {
     let mut cluster = Cluster::new(3);
     cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
