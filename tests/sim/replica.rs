@@ -20,6 +20,7 @@ pub const EMPTY_LOG: LogState = LogState {
     truncations: 0,
     is_offline: false,
     min_insync_replicas: 1,
+    has_eligible_replicas: false,
     flush_messages: i64::MAX,
     flush_ms: i64::MAX,
     flush_until: 0,

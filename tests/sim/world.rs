@@ -113,7 +113,8 @@ impl World {
         };
         for id in 1..=REPLICAS {
             let mut log = Log::default();
-            log.min_insync_replicas = min;
+            // In three of eight worlds, one broker's file has a lower minimum than the controller's.
+            log.min_insync_replicas = if seed % 8 == id as u64 { 1 } else { min };
             world.nodes.push(Node {
                 id: BrokerId(id),
                 up: true,
@@ -324,6 +325,7 @@ impl World {
             return;
         }
         node.image = image.clone();
+        node.log.has_eligible_replicas = !state.eligible_leader_replicas.is_empty();
         if state.leader != Some(node.id) {
             return self.handle(at, Event::Follow(state.leader_epoch));
         }

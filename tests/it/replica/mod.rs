@@ -10,6 +10,7 @@ pub(crate) mod hot;
 mod linked_directories;
 pub(crate) mod log_dirs;
 pub(crate) mod log_starts;
+mod minimum_isr;
 pub(crate) mod missing_files;
 pub(crate) mod producers;
 pub(crate) mod recovery;

@@ -21,6 +21,7 @@ pub struct Log {
     pub high_watermark: i64,
     pub checkpointed_high_watermark: i64,
     pub min_insync_replicas: usize,
+    pub has_eligible_replicas: bool,
     /// As the replica believes.
     pub flushed: i64,
     /// The records that really survive a power failure.
@@ -86,6 +87,7 @@ impl SimulatedLog for Log {
             high_watermark: self.high_watermark,
             truncations: self.truncations,
             min_insync_replicas: self.min_insync_replicas,
+            has_eligible_replicas: self.has_eligible_replicas,
             flush_messages: 1,
             ..EMPTY_LOG
         }

@@ -187,6 +187,22 @@ pub(super) async fn admit_batch(
     Ok(AdmittedBatch { partition, batch })
 }
 
+fn missing_replicas(call: &Call, partition: &Partition) -> String {
+    let min_isr = partition.config().min_insync_replicas;
+    let image = call.services.node.quorum.image();
+    let differs = image.partition(partition.id()).is_some_and(|state| {
+        state.isr.len() >= min_isr.max(1) as usize && !state.eligible_leader_replicas.is_empty()
+    });
+    if differs {
+        format!(
+            "the controller assumes a higher min.insync.replicas than this broker's {min_isr}; \
+             set the topic's value with kafka-configs"
+        )
+    } else {
+        format!("fewer replicas are in sync than min.insync.replicas = {min_isr} requires")
+    }
+}
+
 /// The steps that depend on the state of the cluster, and not on the batch. Takes the batch's space
 /// on the disk.
 async fn check_capacity(
@@ -196,11 +212,10 @@ async fn check_capacity(
     bytes: u64,
 ) -> Result<(), (ErrorCode, String)> {
     if acks == -1 && !partition.role().enough_in_sync {
-        let message = format!(
-            "fewer replicas are in sync than min.insync.replicas = {} requires",
-            partition.config().min_insync_replicas
-        );
-        return Err((ErrorCode::NotEnoughReplicas, message));
+        return Err((
+            ErrorCode::NotEnoughReplicas,
+            missing_replicas(call, partition),
+        ));
     }
     if let Some(recovery) = &call.services.recovery
         && let Err(error) = recovery.admit_produce().await

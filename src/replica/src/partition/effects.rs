@@ -68,6 +68,7 @@ impl OwnedPartition {
             truncations: self.log.cuts(),
             is_offline: self.handle.is_offline(),
             min_insync_replicas: self.min_insync_replicas,
+            has_eligible_replicas: self.has_eligible_replicas,
             flush_messages: self.log.config.flush_messages,
             flush_ms: self.log.config.flush_ms,
             flush_until: self.flush_until,

@@ -134,7 +134,7 @@ async fn a_late_epoch_of_the_same_leader_keeps_the_order_of_appends() {
     let updates = &node.manager.updates;
     updates.send(
         &partition,
-        Update::of_role(Assignment::Lead(leadership, None)),
+        Update::of_role(Assignment::Lead(leadership, None), false),
     );
     let second = partition.append(batch(), Acks::All).await.unwrap();
     assert!(updates.wait(false).await.partitions.is_empty());

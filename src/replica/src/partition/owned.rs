@@ -31,6 +31,8 @@ pub struct OwnedPartition {
     pub(super) node_id: BrokerId,
     pub(crate) machine: ReplicaMachine<Waiter>,
     pub(super) min_insync_replicas: usize,
+    /// As in the image of the last assignment.
+    pub(super) has_eligible_replicas: bool,
     /// When this broker began to lead.
     pub(super) led_since: Instant,
     /// A leadership that begins when the local and the remote log are reconciled: see
@@ -71,6 +73,7 @@ impl OwnedPartition {
             producer_account,
             end_at_expiry: 0,
             min_insync_replicas: handle.min_insync_replicas(),
+            has_eligible_replicas: false,
             handle,
             node_id,
             machine: ReplicaMachine::new(node_id, is_internal, monotonic()),

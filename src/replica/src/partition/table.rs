@@ -285,7 +285,7 @@ impl PartitionManager {
                 let old_state = old_topic.and_then(|t| t.partitions.get(number));
                 if brokers_changed || old_state.is_none_or(|old| !Arc::ptr_eq(old, state)) {
                     self.note_isr(known, state);
-                    to_assign.push((known.clone(), self.assignment(&image, known, state)));
+                    to_assign.push((known.clone(), self.role_update(&image, known, state)));
                 }
             }
         }
@@ -295,7 +295,7 @@ impl PartitionManager {
         for (partition, state) in opened {
             to_assign.push((
                 partition.clone(),
-                self.assignment(&image, &partition, &state),
+                self.role_update(&image, &partition, &state),
             ));
             Arc::make_mut(&mut table).insert(partition.topic_partition.clone(), partition);
         }
@@ -304,8 +304,8 @@ impl PartitionManager {
                 self.note_idle_mark(partition);
             }
         }
-        for (partition, assignment) in to_assign {
-            self.updates.send(&partition, Update::of_role(assignment));
+        for (partition, update) in to_assign {
+            self.updates.send(&partition, update);
         }
         let ended = self.updates.wait(old.is_none()).await;
         if ended.any_was_late {
@@ -409,21 +409,23 @@ impl PartitionManager {
     }
 
     /// The role that the metadata assigns to this broker's replica.
-    fn assignment(
+    fn role_update(
         &self,
         image: &ClusterImage,
         partition: &Partition,
         state: &Arc<PartitionImage>,
-    ) -> Assignment {
-        if state.leader != Some(self.node_id) {
-            return Assignment::Follow {
+    ) -> Update {
+        let assignment = if state.leader == Some(self.node_id) {
+            partition.lost_records.note_election(state);
+            let leadership = leadership_of(image, state);
+            Assignment::Lead(leadership, image.remote_state(partition.id()).cloned())
+        } else {
+            Assignment::Follow {
                 leader: state.leader,
                 leader_epoch: state.leader_epoch,
-            };
-        }
-        partition.lost_records.note_election(state);
-        let leadership = leadership_of(image, state);
-        Assignment::Lead(leadership, image.remote_state(partition.id()).cloned())
+            }
+        };
+        Update::of_role(assignment, !state.eligible_leader_replicas.is_empty())
     }
 
     /// Takes the replicas of directories that have failed offline; returns whether there were any.

@@ -27,7 +27,8 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Update {
     /// With `segment.jitter.ms`.
     config: Option<(LogConfig, i64)>,
-    assignment: Option<Assignment>,
+    /// With whether the partition has eligible leader replicas.
+    assignment: Option<(Assignment, bool)>,
     done: Option<DropGuard>,
 }
 
@@ -39,9 +40,9 @@ impl Update {
         }
     }
 
-    pub fn of_role(assignment: Assignment) -> Self {
+    pub fn of_role(assignment: Assignment, has_eligible_replicas: bool) -> Self {
         Self {
-            assignment: Some(assignment),
+            assignment: Some((assignment, has_eligible_replicas)),
             ..Self::default()
         }
     }
@@ -86,7 +87,10 @@ impl PendingUpdates {
         let late = all.get(&partition.key()).filter(|earlier| earlier.is_late);
         let pending = PendingUpdate {
             partition: partition.clone(),
-            leader_epoch: update.assignment.as_ref().map(Assignment::leader_epoch),
+            leader_epoch: update
+                .assignment
+                .as_ref()
+                .map(|(role, _)| role.leader_epoch()),
             done: CancellationToken::new(),
             is_late: late.is_some(),
             is_awaited: late.is_none_or(|earlier| earlier.done.is_cancelled()),
@@ -136,7 +140,7 @@ impl PendingUpdates {
 impl OwnedPartition {
     /// A new leader may repair its log from its remote segments.
     pub(super) fn update_may_flush(&self, update: &Update) -> bool {
-        let Some(Assignment::Lead(leadership, Some(_))) = &update.assignment else {
+        let Some((Assignment::Lead(leadership, Some(_)), _)) = &update.assignment else {
             return false;
         };
         !self.machine.leads_in(leadership.leader_epoch)
@@ -154,7 +158,8 @@ impl OwnedPartition {
             self.log.segment_jitter_ms = jitter_ms;
             self.configuration_changed();
         }
-        if let Some(assignment) = update.assignment {
+        if let Some((assignment, has_eligible_replicas)) = update.assignment {
+            self.has_eligible_replicas = has_eligible_replicas;
             self.assign(assignment);
         }
         self.after_change();

@@ -15,6 +15,8 @@ pub struct LogState {
     pub truncations: u64,
     pub is_offline: bool,
     pub min_insync_replicas: usize,
+    /// The metadata has replicas outside the ISR that may win a clean election (KIP-966).
+    pub has_eligible_replicas: bool,
     pub flush_messages: i64,
     pub flush_ms: i64,
     /// The records below this offset are flushed, whatever the configuration.
@@ -22,6 +24,16 @@ pub struct LogState {
 }
 
 impl LogState {
+    /// The replicas that must be in sync for a commit. An eligible replica must have every
+    /// committed record, even if the controller assumes a higher minimum than this broker has.
+    pub(super) fn required_replicas(&self) -> usize {
+        if self.has_eligible_replicas {
+            usize::MAX
+        } else {
+            self.min_insync_replicas
+        }
+    }
+
     pub fn durable_end(&self) -> Offset {
         durable_end(self.flush_messages, self.flushed_offset, self.end_offset)
     }

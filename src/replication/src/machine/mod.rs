@@ -158,7 +158,7 @@ impl<W> ReplicaMachine<W> {
     #[must_use]
     pub fn handle(&mut self, event: Event<W>, log: &LogState, now: MonotonicMs) -> Vec<Effect<W>> {
         if let Role::Leader(state) = &mut self.role {
-            state.set_min_insync_replicas(log.min_insync_replicas);
+            state.set_min_insync_replicas(log.required_replicas());
             state.local_starts_at(log.start_offset);
         }
         match (event, &mut self.role) {
@@ -273,7 +273,7 @@ impl<W> ReplicaMachine<W> {
         self.role = Role::Leader(LeaderState::new(
             self.id,
             leadership,
-            log.min_insync_replicas,
+            log.required_replicas(),
             log.end_offset,
             log.high_watermark,
             now,

@@ -13,6 +13,7 @@ const LOG: LogState = LogState {
     truncations: 0,
     is_offline: false,
     min_insync_replicas: 1,
+    has_eligible_replicas: false,
     flush_messages: 1,
     flush_ms: i64::MAX,
     flush_until: 0,
