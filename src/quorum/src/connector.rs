@@ -278,7 +278,8 @@ impl Node {
             ConnectFailure::new(reason, REJECTED_BACKOFF)
         };
         let check = |other: &Hello| match self.check_peer(other, wanted, other.member.node_id) {
-            Err(Mismatch::Loop) if wanted == ANY_NODE => {
+            // After the loss of its disks, this node is still a member under its earlier identity.
+            Err(Mismatch::Loop) if [ANY_NODE, self.member.node_id].contains(&wanted) => {
                 Err(ConnectFailure::new(Mismatch::Loop, LOOP_BACKOFF))
             }
             checked => checked.map_err(|mismatch| logged(mismatch.to_string())),

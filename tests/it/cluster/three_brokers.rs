@@ -301,6 +301,9 @@ async fn an_empty_replica_takes_the_past_from_the_cold_tier_and_only_the_tail_fr
             p.isr.contains(&follower)
         })
         .await;
+    let own_address = format!("{}:", cluster.controller_address(follower));
+    let warnings = strandline_tests::logged(&[&own_address, "leads to this process"]);
+    assert!(warnings.is_empty(), "{warnings:?}");
     let local = at.list_offset("t", 0, EARLIEST_LOCAL).await.unwrap();
     let directory = cluster.path(follower).join("log").join("t-0");
     let oldest = std::fs::read_dir(directory)
