@@ -39,17 +39,17 @@ impl ChunkCache {
             return;
         };
         // Downloads arrive in bursts. A write waits with its key only, so it needs no memory of its own.
-        let inner = inner.clone();
-        let length = chunk.len();
-        self.start(async move {
-            let permit = disk.reserve(length).await?;
+        let cache = Arc::downgrade(inner);
+        let take = move || {
             drop(place);
-            let chunk = inner.chunks.get(&key)?;
-            if !delays_producers(&disk, &inner.governor) {
-                disk.write(key, chunk, Placement::FreeSpace, permit, &inner.threads);
+            let inner = cache.upgrade()?;
+            if inner.stop.is_cancelled() || delays_producers(inner.disk.as_ref()?, &inner.governor)
+            {
+                return None;
             }
-            Some(())
-        });
+            inner.chunks.get(&key)
+        };
+        disk.write_later(key, take, &inner.threads);
     }
 }
 

@@ -1,10 +1,12 @@
 //! Limits the blocking threads that the disk cache takes, because uploads need the same pool. A
 //! cache on a hung disk then only misses.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use strandline_types::sync::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -13,10 +15,31 @@ const WRITE_THREADS: usize = 4;
 /// After this time, the store serves the chunk.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
+#[derive(Default)]
+struct Writes {
+    waiting: VecDeque<Box<dyn FnOnce() + Send>>,
+    threads: usize,
+}
+
+impl Writes {
+    /// The calling thread must end if there is none.
+    fn next(&mut self) -> Option<Box<dyn FnOnce() + Send>> {
+        let write = self.waiting.pop_front();
+        self.threads -= usize::from(write.is_none());
+        write
+    }
+}
+
+impl std::fmt::Debug for Writes {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "{} waiting writes", self.waiting.len())
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct DiskThreads {
     reads: Arc<Semaphore>,
-    writes: Arc<Semaphore>,
+    writes: Arc<Mutex<Writes>>,
     /// A read has timed out, and none has ended since.
     is_overdue: Arc<AtomicBool>,
 }
@@ -25,7 +48,7 @@ impl Default for DiskThreads {
     fn default() -> Self {
         Self {
             reads: Arc::new(Semaphore::new(READ_THREADS)),
-            writes: Arc::new(Semaphore::new(WRITE_THREADS)),
+            writes: Arc::default(),
             is_overdue: Arc::default(),
         }
     }
@@ -59,16 +82,20 @@ impl DiskThreads {
         })
     }
 
-    /// The caller limits the number of writes that wait.
+    /// The caller limits the number of writes that wait. A thread takes the next write by itself,
+    /// because a turn on the runtime would come only after all the downloads that are ready.
     pub fn write(&self, runtime: &Handle, write: impl FnOnce() + Send + 'static) {
+        {
+            let mut writes = self.writes.lock();
+            writes.waiting.push_back(Box::new(write));
+            if writes.threads == WRITE_THREADS {
+                return;
+            }
+            writes.threads += 1;
+        }
         let writes = self.writes.clone();
-        #[expect(clippy::disallowed_methods, reason = "the task ends with its runtime")]
-        runtime.spawn(async move {
-            let thread = writes.acquire_owned().await;
-            tokio::task::spawn_blocking(move || {
-                write();
-                drop(thread);
-            });
+        runtime.spawn_blocking(move || {
+            std::iter::from_fn(|| writes.lock().next()).for_each(|write| write());
         });
     }
 }
@@ -80,6 +107,25 @@ mod tests {
     use strandline_types::sync::RwLock;
 
     use super::*;
+
+    #[test]
+    fn writes_need_no_turn_on_the_runtime() {
+        let idle = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        let threads = DiskThreads::default();
+        let (done, results) = std::sync::mpsc::channel();
+        for _ in 0..3 {
+            for number in 0..100 {
+                let done = done.clone();
+                threads.write(idle.handle(), move || done.send(number).unwrap());
+            }
+            let next = |_| results.recv_timeout(Duration::from_secs(60)).unwrap();
+            let mut written: Vec<_> = (0..100).map(next).collect();
+            written.sort_unstable();
+            assert_eq!(written, Vec::from_iter(0..100));
+        }
+    }
 
     #[test]
     fn a_cache_that_hangs_misses_and_leaves_threads_for_uploads() {

@@ -283,10 +283,20 @@ impl DiskCache {
         self.writes.clone().try_acquire_many_owned(bytes).ok()
     }
 
-    /// Waits for a place among the writes, for ever if the disk hangs. Cancel safe.
-    pub(super) async fn reserve(&self, length: usize) -> Option<OwnedSemaphorePermit> {
-        let bytes = length.min(WRITING_BYTES) as u32;
-        self.writes.clone().acquire_many_owned(bytes).await.ok()
+    /// Writes into free space the chunk that `take` returns when a thread is free. The caller limits
+    /// the number of these writes.
+    pub(super) fn write_later(
+        self: &Arc<Self>,
+        key: ChunkKey,
+        take: impl FnOnce() -> Option<Bytes> + Send + 'static,
+        threads: &Handle,
+    ) {
+        let cache = self.clone();
+        self.threads.write(threads, move || {
+            if let Some(bytes) = take() {
+                cache.store(key, &bytes, Placement::FreeSpace);
+            }
+        });
     }
 
     pub(super) fn write(
@@ -433,9 +443,8 @@ fn write_chunk(path: &Path, crc: u32, bytes: &[u8]) -> io::Result<()> {
     fs::create_dir_all(path.parent().expect("a chunk lies in a folder"))?;
     let temporary = path.with_extension("tmp");
     let written = File::create(&temporary).and_then(|mut file| {
-        file.write_all(MAGIC)?;
-        file.write_all(&(bytes.len() as u32).to_be_bytes())?;
-        file.write_all(&crc.to_be_bytes())?;
+        let length = (bytes.len() as u32).to_be_bytes();
+        file.write_all(&[MAGIC.as_slice(), &length, &crc.to_be_bytes()].concat())?;
         file.write_all(bytes)?;
         fs::rename(&temporary, path)
     });
