@@ -65,7 +65,9 @@ impl Candidate {
         if reader.is_slow(now_ms) {
             limits.share_bytes /= 2;
         }
-        let part_bytes = pausable_bytes(limits.share_bytes)
+        // A stream holds three quarters of its part on average, and `allowed_bytes` limits the sum.
+        let part_bytes = limits
+            .share_bytes
             .checked_div(reader.streams)
             .filter(|_| reader.is_aligned(now_ms));
         let (stream_id, stream) = next_stream(reader, streams, part_bytes, now_ms)?;
