@@ -118,7 +118,12 @@ pub struct SideObject {
     sections: Vec<(u32, Bytes)>,
     pub chunk_bytes: u64,
     chunk_checksums: Vec<u32>,
+    /// The sections keep the whole buffer in memory.
+    buffer_bytes: usize,
 }
+
+/// The allocations that a cache makes for each entry.
+const CACHE_ENTRY_BYTES: usize = 500;
 
 impl SideObject {
     /// Checks and splits a side object against its recorded length and CRC.
@@ -150,6 +155,7 @@ impl SideObject {
             sections,
             chunk_bytes: 0,
             chunk_checksums: Vec::new(),
+            buffer_bytes: object.len(),
         };
         let missing = SideError::Section(SectionKind::ChunkChecksums as u32);
         let mut chunks = side.section(SectionKind::ChunkChecksums).ok_or(missing)?;
@@ -201,9 +207,10 @@ impl SideObject {
 
     /// Bytes that this takes in memory.
     pub fn weight(&self) -> usize {
-        self.sections.iter().map(|(_, b)| b.len()).sum::<usize>()
-            + self.chunk_checksums.len() * 4
-            + 200
+        self.buffer_bytes
+            + self.sections.capacity() * size_of::<(u32, Bytes)>()
+            + self.chunk_checksums.capacity() * 4
+            + CACHE_ENTRY_BYTES
     }
 
     /// Offset from which a scan for `timestamp_ms` must begin (Kafka's `.timeindex`).

@@ -110,7 +110,10 @@ impl SegmentIndex {
     }
 
     pub fn weight(&self) -> usize {
-        self.entries.len() * 8 + self.checksums.len() * 4 + self.aborted_transactions.len() + 400
+        self.entries.len() * 8
+            + self.checksums.len() * 4
+            + self.aborted_transactions.len()
+            + super::CACHE_ENTRY_BYTES
     }
 
     /// The chunks that have any of these positions.

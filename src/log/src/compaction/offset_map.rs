@@ -55,8 +55,11 @@ impl OffsetMap {
     /// Forgets all keys, and takes those of the records from `first_offset` to `end_offset`, exclusive.
     pub fn clear(&mut self, first_offset: Offset, end_offset: Offset) {
         self.release();
-        self.slots = vec![[0; 3]; self.small_slots];
-        self.stretches = Stretches::new(first_offset, end_offset, self.most_stretches);
+        // The allocator keeps a freed table for its thread, so a small log gets a small one.
+        let offsets = end_offset.saturating_sub(first_offset).max(1) as usize;
+        self.slots = vec![[0; 3]; self.small_slots.min(offsets.saturating_mul(2))];
+        let stretches = self.most_stretches.min(offsets.saturating_add(1));
+        self.stretches = Stretches::new(first_offset, end_offset, stretches);
     }
 
     /// Forgets all keys and frees the memory.
@@ -198,6 +201,20 @@ mod tests {
         assert_eq!(map.slots.len(), (1 << 20) / SLOT_BYTES);
         assert!(map.has_replaced(0, 69_000 << 20));
         assert!(!map.has_replaced(0, 70_100 << 20));
+    }
+
+    #[test]
+    fn the_table_of_a_short_log_has_two_slots_for_each_offset() {
+        let mut map = OffsetMap::new(64 << 20);
+        for offsets in [1, 2, 9, 1000] {
+            map.clear(500, 500 + offsets);
+            for offset in 500..500 + offsets {
+                assert!(map.put(&offset.to_be_bytes(), offset));
+                assert!(!map.has_replaced(offset, offset));
+            }
+            assert_eq!(map.slots.len(), 2 * offsets as usize);
+            assert_eq!(map.get(&500_i64.to_be_bytes()), Some(500));
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use strandline_tiering::restore_point::{
     merge_small_runs,
 };
 use strandline_types::TopicIdPartition;
-use tokio::task::block_in_place;
+use tokio::task::spawn_blocking;
 
 use super::source_log::SourceLog;
 use super::stale_runs::Comparisons;
@@ -68,8 +68,8 @@ impl TailUpload {
         }
         self.comparisons.retain(|id| logs.contains_key(id));
         let plans = plan_tails(tails, &logs).await?;
-        let groups = block_in_place(|| group_new_records(plans)).into_iter();
-        let groups = groups.map(|(tails, bytes)| {
+        let groups = spawn_blocking(|| group_new_records(plans)).await?;
+        let groups = groups.into_iter().map(|(tails, bytes)| {
             let is_own = tails.len() == 1 && bytes >= OWN_BUNDLE_BYTES;
             (
                 self.writer(if is_own {
