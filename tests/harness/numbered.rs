@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use strandline_client::{Client, ClientError};
 use strandline_wire::batch::RecordToWrite;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
-use crate::{TestCluster, eventually, produce_idempotently};
+use crate::{PATIENCE, TestCluster, eventually, produce_idempotently};
 
 /// Sends the values as one batch of a new idempotent producer, and retries until every in-sync
 /// replica has acknowledged the batch.
@@ -51,10 +51,15 @@ async fn read_from_leader(cluster: &TestCluster, topic: &str) -> Result<Vec<Stri
     let mut offset = client.list_offset(topic, 0, EARLIEST).await?;
     let end = client.list_offset(topic, 0, LATEST).await?;
     let mut values = Vec::new();
+    let began = Instant::now();
     while offset < end {
         let wait = Duration::from_secs(5);
         let records = client.fetch(topic, 0, offset, 1 << 20, wait).await?;
-        let last = records.last().expect("there is more");
+        // A response is empty if its wait ends before a remote read does.
+        let Some(last) = records.last() else {
+            assert!(began.elapsed() < PATIENCE, "no record at offset {offset}");
+            continue;
+        };
         offset = last.offset + 1;
         let texts = records.iter().map(|r| r.value.clone().unwrap_or_default());
         values.extend(texts.map(|v| String::from_utf8(v.to_vec()).unwrap()));

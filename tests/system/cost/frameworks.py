@@ -4,6 +4,7 @@ Usage: frameworks.py DIRECTORY flink|kafka_streams
 """
 
 import os
+import socket
 import struct
 import subprocess
 import sys
@@ -95,6 +96,8 @@ def case(machine: Machine) -> None:
     # Flink loads the classes of a job again, so they must be files.
     subprocess.run(["javac", "-proc:none", "-d", machine.directory, Path(__file__).with_name(f"{program}.java")], check=True)
     os.environ["CLASSPATH"] += f":{machine.directory}"
+    # Flink's cluster looks up the name of its host.
+    machine.set_hosts(f"127.0.0.1 {socket.gethostname()}")
     proxy = Proxy()
     scenario(proxy.cluster(machine, 1, SETTINGS), proxy)
 
