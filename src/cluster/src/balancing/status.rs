@@ -304,7 +304,10 @@ impl ClusterStatus {
                     continue;
                 }
                 self.under_replicated_partitions += u64::from(state.isr.len() < settled);
-                self.under_min_isr_partitions += u64::from(state.isr.len() < min_isr.min(settled));
+                // Eligible replicas exist only below the controller's minimum, which stops commits too.
+                let is_below = state.isr.len() < min_isr.min(settled)
+                    || !state.eligible_leader_replicas.is_empty();
+                self.under_min_isr_partitions += u64::from(is_below);
             }
         }
         for (count, health, state) in [

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::{Command, ElectionKind, imbalanced_partitions};
-use strandline_metadata::{BrokerImage, ClusterImage};
+use strandline_metadata::{BrokerImage, ClusterImage, ConfigResource};
 use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::{MAX_HEARTBEAT_INTERVAL, Presence, Presences, Quorum, SubmitError};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +27,9 @@ const TICK: Duration = Duration::from_millis(20);
 
 /// A heartbeat within this time shows that this controller's own connections work.
 const RECENT_HEARTBEAT: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(4);
+
+/// The time between two reviews of the eligible leader replicas.
+const ELIGIBILITY_INTERVAL: Duration = Duration::from_secs(5);
 
 fn timeouts(config: &BrokerConfig) -> Timeouts {
     let ms = |key| Duration::from_millis(u64::try_from(config.number_of(key)).unwrap_or(0));
@@ -78,6 +81,7 @@ async fn run_duties(
     let mut balanced = Instant::now();
     let mut disks_checked = Instant::now();
     let mut tokens_checked = Instant::now();
+    let mut eligibility_checked = Instant::now();
     loop {
         if let Some(term) = quorum.active_controller_term() {
             let (_, since) = *match &mut active {
@@ -90,6 +94,7 @@ async fn run_duties(
             let duties = async {
                 update_fencing(quorum, term, timeouts, since, pause_detector).await;
                 resign_hung_brokers(quorum, term, config, &mut disks_checked).await;
+                review_eligible_replicas(quorum, term, &mut eligibility_checked).await;
                 balance_leaders(quorum, term, config, &mut balanced).await;
                 remove_expired_tokens(quorum, term, config, &mut tokens_checked).await;
             };
@@ -157,6 +162,28 @@ async fn update_fencing(
                 return;
             }
         }
+    }
+}
+
+/// The previous controller may have had a higher `min.insync.replicas`, and a leader commits
+/// nothing while a replica outside the ISR is eligible. Each change of a configuration ends an
+/// outdated eligibility, even an empty change.
+async fn review_eligible_replicas(quorum: &Quorum, term: u64, last: &mut Instant) {
+    if last.elapsed() < ELIGIBILITY_INTERVAL {
+        return;
+    }
+    *last = Instant::now();
+    let command = Command::AlterConfigs {
+        resource: ConfigResource::Broker(None),
+        changes: Vec::new(),
+    };
+    let image = quorum.image();
+    let has_eligible = image
+        .topics()
+        .flat_map(|topic| topic.partitions.values())
+        .any(|state| !state.eligible_leader_replicas.is_empty());
+    if has_eligible && let Err(error) = quorum.submit_as_controller(term, command).await {
+        tracing::debug!(%error, "the eligible leader replicas could not be reviewed");
     }
 }
 

@@ -3,6 +3,7 @@
 //! A replica outside the ISR stays eligible only while the leader commits nothing. So the controller must not assume
 //! a higher minimum than the leader has, and a lower minimum ends the eligibility in the same decision.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::ControllerContext;
@@ -48,6 +49,7 @@ pub(super) fn may_commit(state: &PartitionImage, min_isr: usize) -> bool {
 }
 
 /// The records that end the eligibility of replicas whose leaders may commit after `changes` to `resource`.
+/// The minimum may have been lowered earlier, in a file or under release 0.1.3, so `changes` may be empty.
 pub(super) fn end_eligibility(
     image: &ClusterImage,
     context: &ControllerContext,
@@ -55,14 +57,14 @@ pub(super) fn end_eligibility(
     changes: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
     let is_min_isr = |record: &&MetadataRecord| matches!(record, MetadataRecord::Config { key, .. } if key == MIN_ISR);
-    let Some(change) = changes.iter().find(is_min_isr) else {
-        return Vec::new();
-    };
-    let mut image = image.clone();
-    image.apply(change.clone());
+    let mut image = Cow::Borrowed(image);
+    if let Some(change) = changes.iter().find(is_min_isr) {
+        image.to_mut().apply(change.clone());
+    }
     let topics: Vec<_> = match resource {
         ConfigResource::Topic(name) => image.topic(name).into_iter().collect(),
-        _ => image.topics().collect(),
+        ConfigResource::Broker(_) => image.topics().collect(),
+        ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Vec::new(),
     };
     let mut records = Vec::new();
     for topic in topics {

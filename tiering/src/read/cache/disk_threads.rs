@@ -114,7 +114,7 @@ mod tests {
             .build()
             .unwrap();
         let threads = DiskThreads::default();
-        let (done, results) = std::sync::mpsc::channel();
+        let (done, results) = std::sync::mpsc::sync_channel(100);
         for _ in 0..3 {
             for number in 0..100 {
                 let done = done.clone();
@@ -123,7 +123,7 @@ mod tests {
             let next = |_| results.recv_timeout(Duration::from_secs(60)).unwrap();
             let mut written: Vec<_> = (0..100).map(next).collect();
             written.sort_unstable();
-            assert_eq!(written, Vec::from_iter(0..100));
+            assert_eq!(written, (0..100).collect::<Vec<_>>());
         }
     }
 

@@ -134,6 +134,30 @@ fn the_own_minimum_of_a_broker_counts_only_for_its_topics() {
 }
 
 #[test]
+fn a_request_that_changes_nothing_ends_an_eligibility_that_is_outdated() {
+    let topic = ConfigResource::Topic("t".into());
+    for resource in [topic.clone(), ConfigResource::Broker(None)] {
+        let mut cluster = Cluster::new(3);
+        cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
+        cluster.fence(2);
+        let unchanged = || Command::AlterConfigs {
+            resource: resource.clone(),
+            changes: Vec::new(),
+        };
+        cluster.run(unchanged()).unwrap();
+        assert_eq!(cluster.partition("t").eligible_leader_replicas, ids(&[2]));
+        // Release 0.1.3 wrote only this record.
+        cluster.image.apply(MetadataRecord::Config {
+            resource: topic.clone(),
+            key: "min.insync.replicas".into(),
+            value: Some("1".into()),
+        });
+        cluster.run(unchanged()).unwrap();
+        assert_eq!(cluster.partition("t").eligible_leader_replicas, ids(&[]));
+    }
+}
+
+#[test]
 fn a_lower_minimum_keeps_the_eligible_replicas_of_an_offline_partition_until_one_leads() {
     let mut cluster = Cluster::new(3);
     cluster.create("t", &[1, 2], &[("min.insync.replicas", "2")]);
