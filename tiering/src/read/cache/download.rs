@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::buffer::Buffer;
 use super::loading::fetch_error;
+use super::permits::GetPermit;
 use super::{FetchError, Inner};
 use crate::meter::Operation;
 use crate::read::governor::Way;
@@ -27,6 +28,7 @@ type Body = BoxStream<'static, object_store::Result<Bytes>>;
 struct Download<'a> {
     cache: &'a Inner,
     object: &'a ObjectName,
+    permit: GetPermit<'a>,
     /// The bytes that have not been received.
     range: Range<u64>,
     body: Option<Body>,
@@ -47,9 +49,9 @@ impl Inner {
         let admitted = async {
             self.throttle.acquire(range.end - range.start).await;
             let permits = self.permits.of_store(object.store.as_deref());
-            permits.gets.clone().acquire_owned().await
+            permits.admit(&object.key).await
         };
-        let _permit = tokio::select! {
+        let permit = tokio::select! {
             biased;
             () = abandoned(&mut wanted) => return,
             permit = admitted => permit,
@@ -57,6 +59,7 @@ impl Inner {
         let mut download = Download {
             cache: self,
             object,
+            permit,
             range,
             body: None,
             received: Bytes::new(),
@@ -143,7 +146,8 @@ impl Download<'_> {
                 .fetch_add(1, Ordering::Relaxed);
             request(cache, object, range)
         };
-        let (received, body) = store.race(caller, Operation::Get, original, hedge).await?;
+        let racing = store.race(caller, Operation::Get, original, hedge);
+        let (received, body) = self.permit.watch(racing).await?;
         self.body = Some(body);
         Ok(received)
     }

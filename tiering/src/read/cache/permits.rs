@@ -1,19 +1,34 @@
 //! Limits the requests of remote reads for each store, so that one that hangs delays no reader of another.
+//!
+//! An object is *late* while a GET of it has waited [`LATE_AFTER`] for its next bytes. The GETs of
+//! late objects have permits of their own, so that one object cannot hold all permits of its store.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use strandline_types::RemoteLogSegmentMetadata;
-use tokio::sync::Semaphore;
+use strandline_types::sync::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
 /// Requests for records and indexes at the same time.
 pub(crate) const CONCURRENT_GETS: usize = 128;
 /// Loads outside the read-ahead memory at the same time: of whole objects, and as many for lookups.
 const CONCURRENT_LOADS: usize = 16;
+const LATE_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct StorePermits {
     /// Each download that has or awaits a permit holds one reference.
-    pub gets: Arc<Semaphore>,
+    downloads: Arc<()>,
+    gets: Arc<Semaphore>,
+    /// For GETs that have become late in flight.
+    late_gets: Arc<Semaphore>,
+    /// For new GETs of late objects, which would leave none of `late_gets` to the GETs in flight.
+    further_gets: Arc<Semaphore>,
+    /// The number of late GETs for each key.
+    late_objects: Mutex<HashMap<String, usize>>,
     pub lookups: Semaphore,
     pub loads: Semaphore,
 }
@@ -21,9 +36,93 @@ pub(super) struct StorePermits {
 impl StorePermits {
     fn new() -> Self {
         Self {
+            downloads: Arc::default(),
             gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+            late_gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+            further_gets: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+            late_objects: Mutex::default(),
             lookups: Semaphore::new(CONCURRENT_LOADS),
             loads: Semaphore::new(CONCURRENT_LOADS),
+        }
+    }
+
+    /// Waits until a GET of the object `key` may be sent. Cancel safe.
+    pub async fn admit<'a>(&'a self, key: &'a str) -> GetPermit<'a> {
+        let is_late = || self.late_objects.lock().contains_key(key);
+        let download = self.downloads.clone();
+        let permit = |held, is_set_apart| GetPermit {
+            _download: download,
+            store: self,
+            key,
+            held,
+            is_set_apart,
+        };
+        loop {
+            let held = self.gets.clone().acquire_owned().await.ok();
+            if !is_late() {
+                return permit(held, false);
+            }
+            drop(held);
+            // The GETs of an object that has recovered must not wait behind those of one that hangs.
+            let mut acquiring = pin!(self.further_gets.clone().acquire_owned());
+            while is_late() {
+                if let Ok(held) = timeout(LATE_AFTER, &mut acquiring).await {
+                    return permit(held.ok(), true);
+                }
+            }
+        }
+    }
+}
+
+/// The right to one GET.
+pub(super) struct GetPermit<'a> {
+    _download: Arc<()>,
+    store: &'a StorePermits,
+    key: &'a str,
+    held: Option<OwnedSemaphorePermit>,
+    /// `held` is not one of the store's `gets`.
+    is_set_apart: bool,
+}
+
+impl GetPermit<'_> {
+    /// Awaits the next bytes of the GET, and changes to a permit of the late GETs if they are slow.
+    /// Cancel safe if `receiving` is.
+    pub async fn watch<T>(&mut self, receiving: impl Future<Output = T>) -> T {
+        let mut receiving = pin!(receiving);
+        if let Ok(received) = timeout(LATE_AFTER, &mut receiving).await {
+            return received;
+        }
+        let _late = LateGet::new(self.store, self.key);
+        if !self.is_set_apart {
+            tokio::select! {
+                received = &mut receiving => return received,
+                held = self.store.late_gets.clone().acquire_owned() => self.held = held.ok(),
+            }
+            self.is_set_apart = true;
+        }
+        receiving.await
+    }
+}
+
+/// Counts a GET among the late ones of its object.
+struct LateGet<'a> {
+    store: &'a StorePermits,
+    key: &'a str,
+}
+
+impl<'a> LateGet<'a> {
+    fn new(store: &'a StorePermits, key: &'a str) -> Self {
+        *store.late_objects.lock().entry(key.to_owned()).or_default() += 1;
+        Self { store, key }
+    }
+}
+
+impl Drop for LateGet<'_> {
+    fn drop(&mut self) {
+        let mut objects = self.store.late_objects.lock();
+        match objects.get_mut(self.key) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(objects.remove(self.key)),
         }
     }
 }
@@ -56,7 +155,7 @@ impl Permits {
     /// The GETs that are in flight or wait for their turn, in the store with the most.
     pub fn wanted_gets(&self) -> usize {
         let all = self.others.values().chain([&self.default]);
-        let wanted = all.map(|permits| Arc::strong_count(&permits.gets).saturating_sub(1));
+        let wanted = all.map(|permits| Arc::strong_count(&permits.downloads).saturating_sub(1));
         wanted.max().unwrap_or(0)
     }
 }
@@ -64,7 +163,6 @@ impl Permits {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::time::Duration;
 
     use object_store::ObjectStoreExt;
     use strandline_types::{Contents, ObjectKind};
@@ -75,6 +173,40 @@ mod tests {
     use crate::planner::tests::remote_segment;
     use crate::side::ChunkRange;
     use crate::store::RemoteStore;
+
+    /// Sends `count` GETs of `key`, each of which takes `latency`.
+    async fn get_all(store: &StorePermits, key: &str, count: usize, latency: Duration) {
+        let get = |_| async move {
+            let mut permit = store.admit(key).await;
+            permit.watch(tokio::time::sleep(latency)).await;
+        };
+        futures::future::join_all((0..count).map(get)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_that_hangs_leaves_the_permits_to_other_objects() {
+        for hung_gets in [300, 3000] {
+            let store = StorePermits::new();
+            let began = tokio::time::Instant::now();
+            let others = async {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                get_all(&store, "healthy", 1280, Duration::from_millis(50)).await;
+                assert_eq!(began.elapsed(), Duration::from_millis(1500));
+                // The second GET arrives while its object is late, and the hung object holds all further permits.
+                let second = async {
+                    tokio::time::sleep(Duration::from_millis(1200)).await;
+                    get_all(&store, "slow", 1, Duration::ZERO).await;
+                };
+                tokio::join!(get_all(&store, "slow", 1, 2 * LATE_AFTER), second);
+                assert_eq!(began.elapsed(), Duration::from_millis(3700));
+                assert_eq!(store.gets.available_permits(), CONCURRENT_GETS);
+                assert_eq!(Arc::strong_count(&store.downloads), 1 + hung_gets);
+            };
+            let hung = get_all(&store, "hung", hung_gets, Duration::from_secs(12));
+            tokio::join!(hung, others);
+            assert!(store.late_objects.lock().is_empty());
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn reads_of_another_store_need_no_permit_of_one_that_hangs() {
