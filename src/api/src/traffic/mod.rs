@@ -59,6 +59,8 @@ pub struct TrafficSampler {
     tier: Option<Arc<Tier>>,
     /// The bytes in and out of each topic at the last sample.
     totals: HashMap<Arc<str>, [u64; 2]>,
+    /// The remote bytes of responses that were not yet among the bytes out at the last sample.
+    unsent_bytes: HashMap<TopicId, u64>,
 }
 
 impl TrafficSampler {
@@ -67,6 +69,7 @@ impl TrafficSampler {
             traffic,
             tier,
             totals: HashMap::new(),
+            unsent_bytes: HashMap::new(),
         }
     }
 }
@@ -95,9 +98,16 @@ impl Task for TrafficSampler {
                 amounts.bytes_out = growth(bytes_out, out_before);
             }
         }
-        for (topic, bytes) in std::mem::take(&mut *self.traffic.remote_bytes.lock()) {
-            amounts.entry(topic).or_default().remote_bytes = bytes;
+        // A fetch counts its remote bytes first. They belong in the sample that has its bytes out.
+        let read_bytes = std::mem::take(&mut *self.traffic.remote_bytes.lock());
+        let mut unsent_bytes = std::mem::replace(&mut self.unsent_bytes, read_bytes);
+        for (topic, bytes) in unsent_bytes.iter_mut().chain(&mut self.unsent_bytes) {
+            let amounts = amounts.entry(*topic).or_default();
+            let sent = (*bytes).min(amounts.bytes_out - amounts.remote_bytes);
+            amounts.remote_bytes += sent;
+            *bytes -= sent;
         }
+        self.unsent_bytes.retain(|_, bytes| *bytes > 0);
         for (name, bytes) in self.tier.iter().flat_map(|tier| tier.status.copy_lags()) {
             if let Some(topic) = image.topic(&name) {
                 amounts.entry(topic.id).or_default().copy_lag_bytes += bytes;
