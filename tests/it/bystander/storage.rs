@@ -168,15 +168,12 @@ async fn another_team_reads_remote_records_while_hundreds_of_slow_readers_wait()
         read_all(&mut broker.client().await, "other", 0).await,
         values
     );
-    let waiting = metric(
-        &broker,
-        "strandline_pool_waiting{pool=\"remote-read-ahead\"",
-    )
+    // Each reader sends one fetch. The metric omits the readers for a moment after a stall.
+    eventually("readers that came before the other team wait", || async {
+        let name = "strandline_pool_waiting{pool=\"remote-read-ahead\"";
+        (metric(&broker, name).await > 0.0).then_some(())
+    })
     .await;
-    assert!(
-        waiting > 0.0,
-        "the other team has waited behind all readers"
-    );
     expect_undisturbed(&broker, &mut bystander).await;
     drop(readers);
     broker.stop().await;

@@ -111,10 +111,16 @@ impl Scene {
 
     /// The key of the log object that begins at `base_offset`.
     fn object_at(&self, base_offset: i64) -> String {
+        self.objects_at(base_offset).remove(0)
+    }
+
+    /// A repeated upload leaves a second object.
+    fn objects_at(&self, base_offset: i64) -> Vec<String> {
         let name = format!("{base_offset:020}");
-        let mut keys = self.s3.keys().into_iter();
-        keys.find(|key| key.contains(&name) && key.ends_with(".log"))
-            .unwrap()
+        let mut keys = self.s3.keys();
+        keys.retain(|key| key.contains(&name) && key.ends_with(".log"));
+        assert!(!keys.is_empty(), "no segment begins at {base_offset}");
+        keys
     }
 }
 
@@ -194,7 +200,9 @@ async fn a_new_replica_confirms_the_segments_of_a_page_that_the_store_throttles(
         log.segment_for(500)?.page().map(drop)
     })
     .await;
-    scene.s3.remove(&scene.object_at(500));
+    for key in scene.objects_at(500) {
+        scene.s3.remove(&key);
+    }
     scene.s3.inject("GET", ".page", 5, Fault::SlowDown);
     assert_eq!(scene.move_to(2).await, 500);
     scene.expect_all_records(2).await;
