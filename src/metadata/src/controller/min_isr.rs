@@ -1,7 +1,7 @@
 //! The `min.insync.replicas` that decides about eligible leader replicas (KIP-966).
 //!
-//! A replica outside the ISR stays eligible only while the leader commits nothing. So the controller must not assume
-//! a higher minimum than the leader has, and a lower minimum ends the eligibility in the same decision.
+//! A leader commits nothing while a replica outside the ISR is eligible. So the controller ends the eligibility as
+//! soon as the ISR has the lowest minimum that the leader may apply.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -67,10 +67,14 @@ pub(super) fn end_eligibility(
         ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Vec::new(),
     };
     let mut records = Vec::new();
+    let has_eligible = |state: &PartitionImage| !state.eligible_leader_replicas.is_empty();
     for topic in topics {
+        if !topic.partitions.values().any(|state| has_eligible(state)) {
+            continue;
+        }
         let min_isr = lowest_min_isr(&image, context, topic);
         for (partition, state) in &topic.partitions {
-            if may_commit(state, min_isr) && !state.eligible_leader_replicas.is_empty() {
+            if may_commit(state, min_isr) && has_eligible(state) {
                 let mut state = PartitionImage::clone(state);
                 state.eligible_leader_replicas.clear();
                 state.partition_epoch += 1;
