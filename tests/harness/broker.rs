@@ -120,6 +120,7 @@ impl TestBroker {
     }
 
     pub fn settings(&self) -> Settings {
+        crate::priority::level_priorities();
         let mut properties = Properties::default();
         let logs = self.directory.path().join("log").display().to_string();
         for (key, value) in [

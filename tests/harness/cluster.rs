@@ -159,6 +159,7 @@ impl TestCluster {
     }
 
     pub fn settings(&self, id: i32) -> Settings {
+        crate::priority::level_priorities();
         let voters = self.controllers().into_iter();
         let voters = voters.map(|id| format!("{id}@{}", self.controller_address(id)));
         let broker = format!("PLAINTEXT://{}", self.address(id));

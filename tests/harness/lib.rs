@@ -13,6 +13,7 @@ mod kill;
 mod logs;
 pub mod numbered;
 pub mod page_cache;
+mod priority;
 mod process;
 mod requests;
 mod s3;
