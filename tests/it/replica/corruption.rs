@@ -24,11 +24,13 @@ fn corrupt(node: &Path, byte: usize, bits: u8) -> (PathBuf, Vec<u8>) {
     (file, intact)
 }
 
-/// Reads until the first error. No record before it may be wrong or missing.
+/// Reads until the first error. No record before it may be wrong or missing. A new leader returns no
+/// records until its followers have fetched.
 async fn read_until_error(mut client: Client) {
     let mut offset = 0;
-    while let Ok(records) = client.fetch("t", 0, offset, 100_000, Duration::ZERO).await {
-        assert!(!records.is_empty(), "the corrupt batch gave no error");
+    let wait = Duration::from_secs(20);
+    while let Ok(records) = client.fetch("t", 0, offset, 100_000, wait).await {
+        assert!(!records.is_empty(), "no error and no record at {offset}");
         for record in records {
             assert_eq!(
                 (record.offset, record.value),
