@@ -20,7 +20,7 @@ const CONCURRENT_LOADS: usize = 16;
 const LATE_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct StorePermits {
-    /// Each download that has or awaits a permit holds one reference.
+    /// Each download that has or awaits one of `gets` holds one reference.
     downloads: Arc<()>,
     gets: Arc<Semaphore>,
     /// For GETs that have become late in flight.
@@ -49,25 +49,24 @@ impl StorePermits {
     /// Waits until a GET of the object `key` may be sent. Cancel safe.
     pub async fn admit<'a>(&'a self, key: &'a str) -> GetPermit<'a> {
         let is_late = || self.late_objects.lock().contains_key(key);
-        let download = self.downloads.clone();
-        let permit = |held, is_set_apart| GetPermit {
-            _download: download,
+        let permit = |held, download| GetPermit {
+            download,
             store: self,
             key,
             held,
-            is_set_apart,
         };
         loop {
+            let download = self.downloads.clone();
             let held = self.gets.clone().acquire_owned().await.ok();
             if !is_late() {
-                return permit(held, false);
+                return permit(held, Some(download));
             }
-            drop(held);
+            drop((held, download));
             // The GETs of an object that has recovered must not wait behind those of one that hangs.
             let mut acquiring = pin!(self.further_gets.clone().acquire_owned());
             while is_late() {
                 if let Ok(held) = timeout(LATE_AFTER, &mut acquiring).await {
-                    return permit(held.ok(), true);
+                    return permit(held.ok(), None);
                 }
             }
         }
@@ -76,12 +75,11 @@ impl StorePermits {
 
 /// The right to one GET.
 pub(super) struct GetPermit<'a> {
-    _download: Arc<()>,
+    /// `None` if `held` is not one of the store's `gets`.
+    download: Option<Arc<()>>,
     store: &'a StorePermits,
     key: &'a str,
     held: Option<OwnedSemaphorePermit>,
-    /// `held` is not one of the store's `gets`.
-    is_set_apart: bool,
 }
 
 impl GetPermit<'_> {
@@ -93,12 +91,12 @@ impl GetPermit<'_> {
             return received;
         }
         let _late = LateGet::new(self.store, self.key);
-        if !self.is_set_apart {
+        if self.download.is_some() {
             tokio::select! {
                 received = &mut receiving => return received,
                 held = self.store.late_gets.clone().acquire_owned() => self.held = held.ok(),
             }
-            self.is_set_apart = true;
+            self.download = None;
         }
         receiving.await
     }
@@ -152,7 +150,7 @@ impl Permits {
         self.of_store(first.and_then(|(extent, _)| extent.store.as_deref()))
     }
 
-    /// The GETs that are in flight or wait for their turn, in the store with the most.
+    /// The GETs that have or await an ordinary permit, in the store with the most.
     pub fn wanted_gets(&self) -> usize {
         let all = self.others.values().chain([&self.default]);
         let wanted = all.map(|permits| Arc::strong_count(&permits.downloads).saturating_sub(1));
@@ -190,6 +188,7 @@ mod tests {
             let began = tokio::time::Instant::now();
             let others = async {
                 tokio::time::sleep(Duration::from_millis(1)).await;
+                assert_eq!(Arc::strong_count(&store.downloads), 1 + hung_gets);
                 get_all(&store, "healthy", 1280, Duration::from_millis(50)).await;
                 assert_eq!(began.elapsed(), Duration::from_millis(1500));
                 // The second GET arrives while its object is late, and the hung object holds all further permits.
@@ -200,7 +199,7 @@ mod tests {
                 tokio::join!(get_all(&store, "slow", 1, 2 * LATE_AFTER), second);
                 assert_eq!(began.elapsed(), Duration::from_millis(3700));
                 assert_eq!(store.gets.available_permits(), CONCURRENT_GETS);
-                assert_eq!(Arc::strong_count(&store.downloads), 1 + hung_gets);
+                assert_eq!(Arc::strong_count(&store.downloads), 1);
             };
             let hung = get_all(&store, "hung", hung_gets, Duration::from_secs(12));
             tokio::join!(hung, others);
