@@ -65,10 +65,15 @@ pub struct BrokerReport {
     pub(super) full_pools: Option<Vec<FullPool>>,
     /// The indexes of the problems that make requests of clients fail. `None` as above.
     #[n(8)]
-    outages: Option<Vec<u32>>,
+    pub(super) outages: Option<Vec<u32>>,
 }
 
 impl BrokerReport {
+    /// Up to release 0.1.3, a leader commits by its own minimum ISR alone.
+    pub(super) fn ignores_eligible_replicas(&self) -> bool {
+        self.outages.is_none()
+    }
+
     /// Each problem, with its effect on the cluster's health.
     pub(super) fn problems_with_health(&self) -> impl Iterator<Item = (ClusterHealth, &String)> {
         (0..)

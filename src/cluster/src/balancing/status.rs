@@ -130,7 +130,7 @@ impl Balancer {
         }
         status.add_hung_controllers(&self.node.quorum.hung_controllers(), &reports);
         status.add_brokers(&image, &reports);
-        status.add_partitions(&image, &self.node.config());
+        status.add_partitions(&image, &self.node.config(), &reports);
         let stores = ClusterStores::of(&image, &store_reports);
         for (health, problem) in stores.problems(&image) {
             status.note(health, problem);
@@ -290,7 +290,7 @@ impl ClusterStatus {
         }
     }
 
-    fn add_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig) {
+    fn add_partitions(&mut self, image: &ClusterImage, config: &BrokerConfig, reports: &Reports) {
         for topic in image.topics() {
             let min_isr = min_isr_of(image, &topic.name, config);
             for state in topic.partitions.values() {
@@ -299,14 +299,15 @@ impl ClusterStatus {
                     .filter(|r| !state.adding_replicas.contains(r))
                     .count();
                 self.partitions += 1;
-                if state.leader.is_none() {
+                let Some(leader) = state.leader else {
                     self.offline_partitions += 1;
                     continue;
-                }
+                };
                 self.under_replicated_partitions += u64::from(state.isr.len() < settled);
                 // Eligible replicas exist only below the controller's minimum, which stops commits too.
-                let is_below = state.isr.len() < min_isr.min(settled)
-                    || !state.eligible_leader_replicas.is_empty();
+                let awaits_eligible = !state.eligible_leader_replicas.is_empty()
+                    && !matches!(reports.get(&leader), Some(Ok(report)) if report.ignores_eligible_replicas());
+                let is_below = state.isr.len() < min_isr.min(settled) || awaits_eligible;
                 self.under_min_isr_partitions += u64::from(is_below);
             }
         }
@@ -343,5 +344,59 @@ fn state_of(image: &ClusterImage, broker: &BrokerImage) -> &'static str {
         "draining"
     } else {
         "up"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strandline_metadata::{MetadataRecord, PartitionImage};
+    use strandline_types::TopicId;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::balancing::report::BrokerReport;
+
+    #[test]
+    fn an_eligible_replica_stops_only_a_leader_that_waits_for_it() {
+        let topic_id = TopicId(Uuid::from_u128(1));
+        let mut image = ClusterImage::default();
+        image.apply(MetadataRecord::Topic {
+            id: topic_id,
+            name: "t".into(),
+        });
+        image.apply(MetadataRecord::Partition {
+            topic_id,
+            partition: 0,
+            state: PartitionImage {
+                replicas: vec![BrokerId(1), BrokerId(2)],
+                isr: vec![BrokerId(1)],
+                eligible_leader_replicas: vec![BrokerId(2)],
+                leader: Some(BrokerId(1)),
+                ..PartitionImage::default()
+            },
+        });
+        let (old, new) = (None, Some(Vec::new()));
+        for (outages, min_isr, below, health) in [
+            (&new, 1, 1, ClusterHealth::Unavailable),
+            (&old, 1, 0, ClusterHealth::Degraded),
+            (&old, 2, 1, ClusterHealth::Unavailable),
+        ] {
+            let report = BrokerReport {
+                outages: outages.clone(),
+                ..BrokerReport::default()
+            };
+            let reports = Reports::from([(BrokerId(1), Ok(report))]);
+            let mut config = BrokerConfig::default();
+            config
+                .file
+                .insert("min.insync.replicas".into(), min_isr.to_string());
+            let mut status = ClusterStatus::default();
+            status.add_partitions(&image, &config, &reports);
+            assert_eq!(
+                (status.under_min_isr_partitions, status.health),
+                (below, health),
+                "{outages:?}, {min_isr}"
+            );
+        }
     }
 }
