@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes};
+use futures::FutureExt;
 use futures::stream::BoxStream;
-use futures::{FutureExt, TryStreamExt};
 use object_store::{GetOptions, ObjectStore};
 use strandline_types::ObjectName;
 use tokio::sync::oneshot;
@@ -131,7 +131,7 @@ impl Download<'_> {
         let caller = Caller::in_effect();
         let original = async {
             if let Some(mut body) = body
-                && let Ok(received) = body.try_next().await
+                && let Ok(received) = store.next_bytes(&object.key, &mut body).await
             {
                 return Ok((received, body));
             }
@@ -172,5 +172,6 @@ async fn request(
         .await
         .map_err(failed)?
         .into_stream();
-    Ok((body.try_next().await.map_err(failed)?, body))
+    let received = store.next_bytes(&object.key, &mut body).await;
+    Ok((received.map_err(failed)?, body))
 }

@@ -170,6 +170,11 @@ impl StoreBackOff {
             .retain(|queue, _| (queue.access, queue.is_denied) != kind);
     }
 
+    /// As [`Self::note_response`], but releases no other object.
+    pub fn forget(&mut self, key: RequestKey) {
+        self.objects.remove(&key);
+    }
+
     /// The failure of some object that is still wanted, and that no read has got for a while.
     pub fn lasting_read_failure(&self, now: Instant) -> Option<Failure> {
         let is_lasting = |one: &&FailedObject| {

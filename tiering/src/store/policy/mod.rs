@@ -27,6 +27,9 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
 use object_store::path::Path;
 use strandline_types::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -35,10 +38,10 @@ use self::back_off::{FailedAttempt, Held, StoreBackOff};
 use self::caller::Patience;
 use self::health::HealthTracker;
 use self::hedging::HedgeBudget;
-use self::target::Target;
+use self::target::{Target, key_of_stall};
 use super::RemoteStore;
 use super::error_text::lacks_credentials;
-use super::timeouts::{SILENCE, transfer_time};
+use super::timeouts::{SILENCE, limit_of, transfer_time};
 use crate::meter::Operation;
 
 pub use caller::Caller;
@@ -167,7 +170,11 @@ impl StorePolicy {
             return result;
         }
         let silence = SILENCE + transfer_time(bytes);
-        let result = self.watch(access, Some(silence), call).await;
+        let call = self.watch(access, Some(silence), call);
+        let result = match access {
+            Access::Read => self.watch_bytes(path.as_ref(), call).await,
+            Access::Write => call.await,
+        };
         let target = Target::of_file(access, path.as_ref());
         match &result {
             Ok(_) => self.note_response(&target, Outcome::Served),
@@ -186,6 +193,34 @@ impl StorePolicy {
             }
         }
         result
+    }
+
+    /// Awaits the next bytes of an object. No timeout ends the read of a file, and a stalled body
+    /// has had a successful response. So each attempt's time without a byte counts as a hang.
+    async fn watch_bytes<T, E>(
+        &self,
+        path: &str,
+        receiving: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let mut receiving = pin!(receiving);
+        let mut stall = None;
+        loop {
+            if let Ok(received) = timeout(limit_of(0), &mut receiving).await {
+                if let Some(key) = stall.filter(|_| received.is_ok()) {
+                    self.back_off.lock().forget(key);
+                }
+                return received;
+            }
+            let key = *stall.get_or_insert_with(|| key_of_stall(path));
+            let failed = FailedAttempt {
+                failure: Failure::Hung,
+                status: None,
+                text: String::new(),
+            };
+            self.back_off
+                .lock()
+                .note_failure(key, Access::Read, &failed, now());
+        }
     }
 
     /// `None` if the caller never hedges.
@@ -242,6 +277,15 @@ impl RemoteStore {
     #[doc(hidden)]
     pub fn failure_of_objects(&self) -> Option<Failure> {
         self.policy.back_off.lock().lasting_read_failure(now())
+    }
+
+    /// The next bytes of the response for the object `key`. Cancel safe.
+    pub(crate) async fn next_bytes(
+        &self,
+        key: &str,
+        body: &mut BoxStream<'static, object_store::Result<Bytes>>,
+    ) -> object_store::Result<Option<Bytes>> {
+        self.policy.watch_bytes(key, body.try_next()).await
     }
 
     /// Runs `attempt` as `caller`, and once more if it is slow and the caller's rule allows that.

@@ -54,6 +54,11 @@ impl Target {
     }
 }
 
+/// Differs from the keys of requests, because a stall must hold none of them back.
+pub(super) fn key_of_stall(path: &str) -> RequestKey {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(("stall", path))
+}
+
 /// `path` begins with a prefix of any depth.
 fn segment_key(path: &str) -> Option<&str> {
     let key = path.get(path.rfind(SEGMENTS)?..)?;

@@ -381,6 +381,30 @@ async fn a_file_of_a_directory_that_keeps_failing_is_reported_beside_files_that_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_file_that_hangs_is_reported_beside_files_that_work_until_it_responds() {
+    let policy = StorePolicy::default();
+    let read = async |name: &str, seconds: u64| {
+        let call = async {
+            sleep(Duration::from_secs(seconds)).await;
+            Ok(())
+        };
+        let path = Path::from(name);
+        let watching = policy.watch_call(Access::Read, &path, 0, call);
+        watching.await.unwrap();
+    };
+    let reported = || policy.back_off.lock().lasting_read_failure(now());
+    let others = async {
+        sleep(Duration::from_millis(500)).await;
+        for second in 1..60 {
+            read("good", 1).await;
+            assert_eq!(reported(), (second >= 12).then_some(Failure::Hung));
+        }
+    };
+    tokio::join!(read("hung", 60), others);
+    assert_eq!(reported(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn throttling_leaves_an_operator_the_retries_for_other_errors() {
     for (throttled, succeeds) in [(10 * SECOND, true), (28 * SECOND, false)] {
         let store = Store::failing("", 503);
