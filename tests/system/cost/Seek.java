@@ -8,10 +8,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * Arguments: bootstrap servers, topic, and a timestamp or "max". Prints the seconds of one lookup in all partitions by a default
- * client, and then the offsets.
+ * client, the client's CPU seconds meanwhile, and then the offsets.
  */
 public final class Seek {
     private Seek() {}
+
+    private static long cpuNanos() {
+        return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos();
+    }
 
     public static void main(String[] arguments) throws Exception {
         Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0]);
@@ -19,6 +23,7 @@ public final class Seek {
         try (var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
                 var admin = Admin.create(settings)) {
             var partitions = consumer.partitionsFor(arguments[1]).stream().map(one -> new TopicPartition(one.topic(), one.partition())).toList();
+            long cpu = cpuNanos();
             long began = System.nanoTime();
             if (arguments[2].equals("max")) {
                 Map<TopicPartition, OffsetSpec> wanted = new HashMap<>();
@@ -30,6 +35,7 @@ public final class Seek {
                 consumer.offsetsForTimes(wanted).forEach((partition, found) -> offsets.put(partition, found.offset()));
             }
             System.out.println((System.nanoTime() - began) / 1e9);
+            System.out.println((cpuNanos() - cpu) / 1e9);
         }
         offsets.values().forEach(System.out::println);
     }

@@ -22,7 +22,7 @@ from cluster import Cluster, main, measured, metric
 from fetcher import Fetcher
 from machine import STRANDLINE, Machine, page, sh, wait_for
 from proxy import Proxy
-from topics import REMOTE, cpu_seconds, offload, peak_megabytes, producer_of, send
+from topics import REMOTE, cpu_by_program, cpu_seconds, cpu_since, offload, peak_megabytes, producer_of, send
 
 MB = 10**6
 FIRST_BYTE = 0.05
@@ -98,6 +98,7 @@ def measure(cluster, proxy, title, delivered, job, delay=lambda _number: FIRST_B
     node = cluster.first
     proxy.counts.clear()
     proxy.downloaded, proxy.delay = 0, delay
+    programs = cpu_by_program()
     began, cpu = time.monotonic(), cpu_seconds(node)
     returned = job()
     delivered = delivered or returned
@@ -107,7 +108,7 @@ def measure(cluster, proxy, title, delivered, job, delay=lambda _number: FIRST_B
     work = Work(proxy.counts["get"], proxy.downloaded / delivered, from_disk, speed, peak_megabytes(node))
     measured(
         f"{title}: {work.downloaded:.2f} downloaded, {work.from_disk:.2f} from disk, {work.gets} GETs, {speed:.0f} MB/s, "
-        f"{(cpu_seconds(node) - cpu) / delivered * 1e9:.1f} CPU s/GB, {work.memory:.0f} MB"
+        f"{(cpu_seconds(node) - cpu) / delivered * 1e9:.1f} CPU s/GB, {work.memory:.0f} MB; CPU time: {cpu_since(programs)}"
     )
     assert work.memory <= MEMORY_BOUND
     return work
@@ -248,16 +249,17 @@ def patterns(machine: Machine, proxy: Proxy) -> None:
 
 
 def pattern_speeds(machine: Machine, proxy: Proxy) -> None:
-    cluster = start(machine, proxy, f"{NO_DISK_CACHE}\n{NO_BUNDLES}")
+    cluster, ratios = start(machine, proxy, f"{NO_DISK_CACHE}\n{NO_BUNDLES}"), []
     for count, partition_bytes in PATTERN_TOPICS:
         topic, speed = fill(cluster, "plain", count, partition_bytes, 100000), {}
         for title, job in [("without pauses", SEQUENTIAL), ("in time order", ALIGNED)]:
             rounds = [restart_with_default_intervals(cluster) or pattern(cluster, proxy, topic, title, job).speed for _ in range(3)]
             speed[job] = sorted(rounds)[1]
-        measured(f"{count} partitions in time order: {speed[ALIGNED] / speed[SEQUENTIAL]:.2f} of the speed without pauses")
-        assert speed[ALIGNED] >= 0.7 * speed[SEQUENTIAL]
+        ratios.append(speed[ALIGNED] / speed[SEQUENTIAL])
+        measured(f"{count} partitions in time order: {ratios[-1]:.2f} of the speed without pauses")
         restart(cluster)
         remove(cluster, proxy, topic)
+    assert min(ratios) >= 0.7
 
 
 def clients(machine, proxy):

@@ -15,7 +15,7 @@ from cluster import Cluster, main, measured
 from confluent_kafka import Producer
 from machine import Machine, wait_for
 from proxy import Proxy
-from topics import REMOTE, offload
+from topics import REMOTE, cpu_by_program, cpu_since, offload
 
 FIRST_BYTE = 0.05
 MAX_BYTES = 300_000
@@ -69,14 +69,15 @@ def seek(cluster: Cluster, proxy: Proxy, topic: str, shape: Shape, target: str, 
     starts: list[float] = []
     proxy.counts.clear()
     proxy.downloaded, proxy.delay = 0, lambda _number: starts.append(time.monotonic()) or FIRST_BYTE
-    command = [*SEEK, cluster.first.address, topic, target]
-    seconds, *offsets = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=200).stdout.split()
+    command, cpu = [*SEEK, cluster.first.address, topic, target], cpu_by_program()
+    seconds, client_cpu, *offsets = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=200).stdout.split()
     proxy.delay = lambda _number: 0
     gets, downloaded = proxy.counts["get"] / shape.partitions, proxy.downloaded / shape.partitions
     at_once = max(bisect.bisect(starts, start + FIRST_BYTE) - number for number, start in enumerate(starts))
     measured(
         f"{topic}, {'the largest timestamp' if target == 'max' else 'offsetsForTimes'}: {float(seconds):.2f} s, "
-        f"{downloaded / 1000:.0f} kB and {gets:.1f} GETs a partition, at least {at_once} GETs at once"
+        f"{downloaded / 1000:.0f} kB and {gets:.1f} GETs a partition, at least {at_once} GETs at once; "
+        f"CPU time: java {float(client_cpu):.2f} s, {cpu_since(cpu)}"
     )
     assert offsets == [str(offset)] * shape.partitions
     # The allowance is for hedged requests, and for the broker's check of its prefix.

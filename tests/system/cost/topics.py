@@ -1,5 +1,7 @@
 """Fills tiered topics, and measures a broker's process."""
 
+import collections
+import contextlib
 import os
 import re
 import time
@@ -46,6 +48,21 @@ def peak_megabytes(node):
 
 def heap_megabytes(node):
     return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{node.process.pid}/status").read_text())[1]) * 1024 / 1e6
+
+
+def cpu_by_program() -> collections.Counter[str]:
+    """The CPU seconds of the running processes of this case, by their names. The proxy is a part of `python`."""
+    seconds: collections.Counter[str] = collections.Counter()
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            head, tail = path.read_text().rsplit(")", 1)
+            seconds[head.split("(", 1)[1]] += sum(map(int, tail.split()[11:13])) / os.sysconf("SC_CLK_TCK")
+    return seconds
+
+
+def cpu_since(before: collections.Counter[str]) -> str:
+    """Shows which program has used the cores that all of them share."""
+    return ", ".join(f"{name} {seconds:.2f} s" for name, seconds in (cpu_by_program() - before).most_common(3))
 
 
 def cpu_seconds(node):
