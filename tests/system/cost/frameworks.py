@@ -44,11 +44,12 @@ def run(cluster: Cluster, proxy: Proxy, program: str, *arguments: object) -> flo
     return seconds
 
 
-def judge(title: str, proxy: Proxy, seconds: float, control_seconds: float) -> None:
+def report(title: str, proxy: Proxy, seconds: float, control_seconds: float) -> bool:
+    """Prints the figures, and returns whether they meet their targets."""
     delivered = INPUTS * RECORDS * RECORD_BYTES
     speed, downloaded = control_seconds / seconds, proxy.downloaded / delivered
     measured(f"{title}: {delivered / seconds / 1e6:.0f} MB/s, {speed:.2f} of the control's speed, {downloaded:.2f} downloaded")
-    assert speed >= 0.7 and downloaded <= 1.3
+    return speed >= 0.7 and downloaded <= 1.3
 
 
 def flink(cluster: Cluster, proxy: Proxy) -> None:
@@ -63,7 +64,7 @@ def flink(cluster: Cluster, proxy: Proxy) -> None:
     offload(cluster, "aligned")
     unaligned = job("aligned", INPUTS, RECORDS, 0, 0)
     measured(f"Flink's controls: {local:.1f} s aligned from the log, {unaligned:.1f} s unaligned from the bucket")
-    judge("Flink with watermark alignment", proxy, job("aligned", INPUTS, RECORDS, 0, 200), max(local, unaligned))
+    is_met = report("Flink with watermark alignment", proxy, job("aligned", INPUTS, RECORDS, 0, 200), max(local, unaligned))
     cluster.create("wide", 1000, f"{REMOTE} flush.messages=1000000000")
     fill(cluster, [("wide", partition) for partition in range(1000)], 500)
     offload(cluster, "wide")
@@ -71,6 +72,7 @@ def flink(cluster: Cluster, proxy: Proxy) -> None:
     job("wide", 1000, 500, 450, 0)
     seconds = time.monotonic() - began
     measured(f"Flink from a timestamp in 1 000 partitions: {seconds:.1f} s with all starts, {proxy.downloaded / 1e6:.0f} MB downloaded")
+    assert is_met, "the aligned job has missed a target"
 
 
 def kafka_streams(cluster: Cluster, proxy: Proxy) -> None:
@@ -85,7 +87,7 @@ def kafka_streams(cluster: Cluster, proxy: Proxy) -> None:
         cluster.alter(topic, "segment.ms=100")
     for topic in topics:
         offload(cluster, topic)
-    judge("Kafka Streams", proxy, run(cluster, proxy, *job), local)
+    assert report("Kafka Streams", proxy, run(cluster, proxy, *job), local)
 
 
 CASES = {"flink": ("FlinkReplay", flink), "kafka_streams": ("StreamsReplay", kafka_streams)}
