@@ -63,6 +63,9 @@ pub enum ReadFault {
     NoMarker,
 }
 
+/// A test of reads tries so many partitions, because one missing object is the scrub's subject.
+const TESTED_PARTITIONS: usize = 3;
+
 /// Tests whether the store with this id serves reads. The test reads from a segment, because a policy
 /// or an encryption key may apply only to those. Without a segment, the test reads the marker.
 #[doc(hidden)]
@@ -72,33 +75,36 @@ pub async fn read_one_byte(
     image: &ClusterImage,
 ) -> Result<(), ReadFault> {
     store.require_prefix()?;
-    if let Some(object) = newest_object(image, id) {
+    let mut missing = None;
+    for object in newest_objects(image, id) {
         let path = store.keys.object(&object.key);
         match store.reads.get_range(&path, 0..1).await {
             Ok(_) => return Ok(()),
-            // One missing object is the scrub's subject.
-            Err(object_store::Error::NotFound { .. }) => {}
+            Err(object_store::Error::NotFound { .. }) => missing = Some(object),
             Err(error) => return Err(ReadFault::Object(ObjectError::of(&object, &error))),
         }
     }
     let has_marker = store.is_owned() && !store.url().starts_with("memory:");
     match read_marker(store).await? {
         None if has_marker => Err(ReadFault::NoMarker),
-        _ => Ok(()),
+        _ => missing.map_or(Ok(()), |object| {
+            Err(ReadFault::Object(ObjectError::Missing(object)))
+        }),
     }
 }
 
-/// The newest object of some partition in a store. Retention is least likely to delete that one meanwhile.
-fn newest_object(image: &ClusterImage, store_id: Option<&str>) -> Option<ObjectName> {
+/// The newest object of a few partitions in a store. Retention is least likely to delete those meanwhile.
+fn newest_objects(image: &ClusterImage, store_id: Option<&str>) -> Vec<ObjectName> {
     let logs = image.remote_logs();
-    let mut live = logs.filter(|(partition, _)| image.partition(**partition).is_some());
-    live.find_map(|(_, log)| {
+    let live = logs.filter(|(partition, _)| image.partition(**partition).is_some());
+    let newest = live.filter_map(|(_, log)| {
         log.readable().rev().find_map(|entry| {
             let (extent, kind) = entry.extents().next()?;
             (extent.length > 0 && extent.store.as_deref() == store_id)
                 .then(|| entry.object_of(extent, kind))
         })
-    })
+    });
+    newest.take(TESTED_PARTITIONS).collect()
 }
 
 /// Checks the objects that hold these offsets, before the local copy is evicted. The metadata do not say which
@@ -119,8 +125,7 @@ pub async fn check_copies(
     let has_faults = image.recovery().state.scrub.faults > 0;
     for entry in log.readable().filter(holds) {
         for segment in cache.segments_of(entry).await?.iter().filter(holds) {
-            let sizes = minimum_sizes(segment).into_iter();
-            try_join_all(sizes.map(|(object, end)| check_size(store, object, end))).await?;
+            check_readable(store, segment).await?;
             if has_faults {
                 check_contents(store, cache, segment).await?;
             }
@@ -164,13 +169,35 @@ pub fn minimum_sizes(segment: &RemoteLogSegmentMetadata) -> BTreeMap<ObjectName,
     ends
 }
 
-/// Fails unless the object has at least `end` bytes.
+/// Fails unless the store serves each object of a segment, and each is long enough. A replica
+/// relies on this check before it goes without its own copy.
+#[doc(hidden)]
+pub async fn check_readable(
+    store: &RemoteStore,
+    segment: &RemoteLogSegmentMetadata,
+) -> Result<(), ObjectFault> {
+    let checks: Vec<_> = minimum_sizes(segment)
+        .into_iter()
+        .map(|(object, end)| async move {
+            let size = store.readable_size(&object).await?;
+            require_size(object, size, end)
+        })
+        .collect();
+    try_join_all(checks).await.map(drop)
+}
+
+/// Fails unless the object has at least `end` bytes. Sends no GET, which would move an old object
+/// back to the dearest tier of Intelligent-Tiering.
 pub async fn check_size(
     store: &RemoteStore,
     object: ObjectName,
     end: u64,
 ) -> Result<(), ObjectFault> {
     let size = store.head_size(&object).await?;
+    require_size(object, size, end)
+}
+
+fn require_size(object: ObjectName, size: u64, end: u64) -> Result<(), ObjectFault> {
     if size < end {
         return Err(ObjectFault::Truncated { object, size, end });
     }

@@ -150,7 +150,7 @@ impl Pages {
             && let Ok(error) = serde_json::from_str::<serde_json::Value>(&body)
             && let Some(reason) = error.get("reason").and_then(|reason| reason.as_str())
         {
-            return Err(format!("{reason} (HTTP status {status})"));
+            return Err(format!("{reason} (HTTP status {status} from the broker)"));
         }
         serde_json::from_str(&body_of_success(address, route, (status, body))?)
             .map_err(|e| format!("{address}{route}: {e}"))

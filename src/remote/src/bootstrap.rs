@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use strandline_metadata::{Eviction, RemoteLogImage};
 use strandline_node::Node;
@@ -20,7 +20,7 @@ use strandline_quorum::SubmitError;
 use strandline_replica::partition::Partition;
 use strandline_replica::{RemoteState, RemoteStateError, RemoteStates, Skipped};
 use strandline_tiering::bootstrap::{LeaderLog, Skip};
-use strandline_tiering::remote_copies::{ObjectFault, check_size, minimum_sizes};
+use strandline_tiering::remote_copies::{ObjectFault, check_readable};
 use strandline_tiering::store::{Caller, RemoteStore};
 use strandline_types::sync::Mutex;
 use strandline_types::{Offset, RemoteLogSegmentMetadata};
@@ -240,11 +240,7 @@ async fn check_objects(
     store: RemoteStore,
     segment: RemoteLogSegmentMetadata,
 ) -> Result<RemoteLogSegmentMetadata, ObjectFault> {
-    let sizes = minimum_sizes(&segment).into_iter();
-    let checks: Vec<_> = sizes
-        .map(|(object, end)| check_size(&store, object, end))
-        .collect();
-    try_join_all(checks).await?;
+    check_readable(&store, &segment).await?;
     Ok(segment)
 }
 

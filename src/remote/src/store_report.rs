@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use minicbor::{Decode, Encode};
@@ -17,7 +17,8 @@ use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
 use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_tiering::machine::StoreWarnings;
-use strandline_tiering::remote_copies::read_one_byte;
+use strandline_tiering::remote_copies::{ReadFault, read_one_byte};
+use strandline_tiering::restore_point::ObjectError;
 use strandline_tiering::store::{Caller, Failing, Failure, RemoteStore};
 use strandline_types::{BrokerId, ObjectKey, ObjectName, parse_bundle_key};
 
@@ -107,7 +108,7 @@ impl StoreReportRequest {
         let image = node.quorum.image();
         let stores = tier.store.all().filter(|_| self.checks != Checks::Omitted);
         let checks: Vec<_> = stores
-            .map(|(id, store)| tier.check_store(id, store, &image, self.checks))
+            .map(|(id, store)| tier.check_store(node, id, store, self.checks))
             .collect();
         Ok(StoreReport {
             checks: join_all(checks).await,
@@ -191,18 +192,23 @@ impl Tier {
     /// The reason why reads from a store fail.
     async fn test_reads(
         &self,
+        node: &Node,
         id: Option<&str>,
         store: &RemoteStore,
-        image: &Arc<ClusterImage>,
     ) -> Option<String> {
         let reading = self.spawn(Caller::Consumer.scope({
             let store = store.clone();
             let id = id.map(str::to_owned);
-            let image = image.clone();
+            let image = node.quorum.image();
             async move { read_one_byte(&store, id.as_deref(), &image).await }
         }));
         match tokio::time::timeout(READ_TIMEOUT, reading).await {
             Ok(Ok(Ok(()))) => None,
+            Ok(Ok(Err(ReadFault::Object(ObjectError::Missing(object))))) => {
+                let image = node.quorum.image();
+                is_needed(&image, &Pins::of(&image), id, &object.key)
+                    .then(|| ObjectError::Missing(object).to_string())
+            }
             Ok(Ok(Err(error))) => Some(error.to_string()),
             Ok(Err(_)) => Some("the broker is stopping".to_owned()),
             Err(_) => {
@@ -212,18 +218,33 @@ impl Tier {
         }
     }
 
+    /// The error with which consumers keep failing on a segment in this store.
+    fn damage_in(&self, image: &ClusterImage, id: Option<&str>) -> Option<String> {
+        let lasting = self.damaged_reads.lock().lasting(Instant::now());
+        lasting.into_iter().find_map(|(partition, offset, error)| {
+            image.partition(partition)?;
+            let mut entries = image.remote_log(partition)?.readable();
+            let entry = entries.find(|entry| offset < entry.end_offset)?;
+            let mut extents = entry.extents();
+            let is_here = extents.any(|(extent, _)| extent.store.as_deref() == id);
+            is_here.then(|| error.to_string())
+        })
+    }
+
     async fn check_store(
         &self,
+        node: &Node,
         id: Option<&str>,
         store: &RemoteStore,
-        image: &Arc<ClusterImage>,
         checks: Checks,
     ) -> StoreCheck {
         let read_fault = if checks == Checks::All || lasting_read_failure(store).is_some() {
-            self.test_reads(id, store, image).await
+            self.test_reads(node, id, store).await
         } else {
             None
         };
+        let image = node.quorum.image();
+        let read_fault = read_fault.or_else(|| self.damage_in(&image, id));
         let read_fault = read_fault.or_else(|| {
             let failure = store.failure_of_objects()?;
             Some(format!("the store {failure} for some objects"))

@@ -36,6 +36,8 @@ pub enum Fault {
     DropAfter,
     /// Half of the body comes, then the connection ends.
     TruncateBody,
+    /// The headers come, and no byte of the body.
+    StallBody,
     /// Half of the body comes, with a length that fits it.
     Shorten,
     /// One bit of the answer's body is wrong.
@@ -196,7 +198,7 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
         }
         Some(Fault::WhiteSpace(delay, _)) => after_white_space(delay, response.into_body()),
         Some(Fault::DropAfter) => broken(Bytes::new(), 10, StatusCode::OK),
-        Some(Fault::TruncateBody | Fault::Shorten | Fault::FlipBit) => {
+        Some(Fault::TruncateBody | Fault::StallBody | Fault::Shorten | Fault::FlipBit) => {
             let (mut parts, body) = response.into_parts();
             let bytes = axum::body::to_bytes(body, usize::MAX)
                 .await
@@ -204,6 +206,13 @@ async fn answer(store: &Mutex<Store>, request: Request) -> Response {
             let half = bytes.slice(..bytes.len() / 2);
             match fault {
                 Some(Fault::TruncateBody) => broken(half, bytes.len(), parts.status),
+                Some(Fault::StallBody) => {
+                    let nothing = futures::stream::pending::<std::io::Result<Bytes>>();
+                    parts
+                        .headers
+                        .insert(header::CONTENT_LENGTH, bytes.len().into());
+                    Response::from_parts(parts, Body::from_stream(nothing))
+                }
                 Some(Fault::Shorten) => {
                     parts.headers.remove(header::CONTENT_LENGTH);
                     Response::from_parts(parts, half.into())

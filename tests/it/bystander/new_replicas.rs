@@ -8,11 +8,11 @@ use crate::remote::follower_bootstrap::Scene;
 async fn a_store_that_hangs_or_denies_stops_neither_a_move_nor_other_replication() {
     let mut scene = Scene::filled().await;
     let mut bystander = Bystander::start(&scene.cluster.bootstrap()).await;
-    scene.s3.inject("HEAD", "/segments/", u32::MAX, Fault::Hang);
-    let checks = scene.s3.count("HEAD", "/segments/");
+    scene.s3.inject("GET", "/segments/", u32::MAX, Fault::Hang);
+    let checks = scene.s3.count("GET", "/segments/");
     let working = async {
         eventually("the new replica asks the store", || async {
-            (scene.s3.count("HEAD", "/segments/") > checks).then_some(())
+            (scene.s3.count("GET", "/segments/") > checks).then_some(())
         })
         .await;
         bystander.work().await;

@@ -166,6 +166,18 @@ async fn a_new_replica_copies_from_the_first_segment_that_the_store_lacks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_replica_copies_from_the_first_segment_that_the_store_has_archived() {
+    let mut scene = Scene::filled().await;
+    let archived = Fault::Error(403, "InvalidObjectState");
+    for key in scene.objects_at(450) {
+        scene.s3.inject("GET", &key, u32::MAX, archived.clone());
+    }
+    assert_eq!(scene.move_to(2).await, 450);
+    scene.expect_all_records(2).await;
+    scene.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_copies_everything_while_a_scrub_knows_a_corrupt_object() {
     let mut scene = Scene::filled().await;
     scene.s3.corrupt(&scene.object_at(450));
@@ -181,7 +193,7 @@ async fn a_new_replica_waits_while_the_store_throttles() {
     // More rejections than a request that fails fast has attempts.
     scene
         .s3
-        .inject("HEAD", &scene.object_at(0), 5, Fault::SlowDown);
+        .inject("GET", &scene.object_at(0), 5, Fault::SlowDown);
     assert_eq!(scene.move_to(2).await, UPLOADED);
     scene.cluster.stop_all().await;
 }

@@ -316,6 +316,16 @@ async fn a_denial_prevents_eviction_also_when_an_outage_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn archived_objects_are_not_confirmed_for_an_eviction() {
+    let site = Site::start(&[]).await;
+    let archived = Fault::Error(403, "InvalidObjectState");
+    site.s3.inject("GET", ".log", u32::MAX, archived);
+    site.set_reserve(FULL).await;
+    site.expect_no_eviction("InvalidObjectState").await;
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_owner_prevents_eviction() {
     allow_lost_prefix();
     let site = Site::start(&[DURING_OUTAGE]).await;
@@ -442,6 +452,32 @@ async fn the_status_shows_failing_reads_of_objects_that_it_does_not_test() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_shows_hanging_reads_of_objects_that_it_does_not_test() {
     expect_report_of_single_objects(Fault::Hang).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_reads_that_fail_although_the_store_responds() {
+    let faults = [
+        Fault::StallBody,
+        Fault::DropAfter,
+        Fault::TruncateBody,
+        Fault::FlipBit,
+        Fault::Error(404, "NoSuchKey"),
+        Fault::Error(400, "InvalidRequest"),
+    ];
+    futures::future::join_all(faults.map(expect_report_of_single_objects)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_a_bucket_without_segments_while_no_client_reads() {
+    let site = Site::start(&[]).await;
+    let missing = Fault::Error(404, "NoSuchKey");
+    site.s3.inject("GET", "/segments/", u32::MAX, missing);
+    let status = site.report().await.status;
+    assert_eq!(status.health, ClusterHealth::Unavailable);
+    assert!(status.problems[0].ends_with(" is missing"), "{status:?}");
+    site.s3.heal();
+    site.until_healthy().await;
+    site.finish().await;
 }
 
 async fn expect_report_of_single_objects(fault: Fault) {

@@ -119,3 +119,24 @@ async fn a_verification_reports_no_fault_for_the_errors_of_a_server() {
     assert!(body.to_string().contains("status code: 500"), "{body}");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_outlasts_a_passing_failure_and_reports_a_lasting_one() {
+    let check = async |fault: Fault| {
+        let s3 = S3Server::start().await;
+        let (mut broker, _) = broker_with_point(&s3).await;
+        s3.inject("GET", ".log", u32::MAX, fault.clone());
+        let healing = async {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            s3.heal();
+        };
+        let (report, ()) = tokio::join!(scrub(&broker, "GET"), healing);
+        assert_eq!(report.faults.len(), 0, "{fault:?}: {report:?}");
+        let first = s3.keys().into_iter().find(|key| key.ends_with(".log"));
+        s3.inject("GET", &first.unwrap(), u32::MAX, fault.clone());
+        let report = scrub(&broker, "GET").await;
+        assert_eq!(report.faults.len(), 1, "{fault:?}: {report:?}");
+        broker.stop().await;
+    };
+    futures::future::join_all([Fault::Forbidden, Fault::DropAfter].map(check)).await;
+}

@@ -8,7 +8,7 @@ use object_store::{GetOptions, ObjectStoreExt};
 use strandline_types::ObjectName;
 use thiserror::Error;
 
-use super::{Caller, RemoteStore, describe, is_throttling};
+use super::{Caller, RemoteStore, describe, is_throttling, is_transient};
 use crate::upload::PART_BYTES;
 
 #[derive(Clone, Debug, Error)]
@@ -79,6 +79,35 @@ impl RemoteStore {
             Err(error) => Err(HeadError::Store(object.clone(), Box::new(error))),
         }
     }
+
+    /// The length of an object according to a GET of its first byte. A store responds to a HEAD
+    /// even if it has archived the object, or may not decrypt it.
+    pub(crate) async fn readable_size(&self, object: &ObjectName) -> Result<u64, HeadError> {
+        let store = self.store_of(object)?;
+        let path = store.keys.object(&object.key);
+        let reading = async {
+            let response = store.reads.get_opts(&path, first_byte()).await?;
+            let size = response.meta.size;
+            response.bytes().await.map(|_| size)
+        };
+        let error = match reading.await {
+            Ok(size) => return Ok(size),
+            Err(error) => error,
+        };
+        // An empty object has no first byte, and a directory reports that as any other error.
+        let may_be_empty = !(store.policy.sees_attempts && is_transient(&error));
+        if may_be_empty && self.head_size(object).await.is_ok_and(|size| size == 0) {
+            return Ok(0);
+        }
+        Err(HeadError::Store(object.clone(), Box::new(error)))
+    }
+}
+
+fn first_byte() -> GetOptions {
+    GetOptions {
+        range: Some((0..1).into()),
+        ..GetOptions::default()
+    }
 }
 
 /// A HEAD alone proves no loss, because a proxy may respond in place of the store. The response to a
@@ -89,13 +118,9 @@ pub async fn object_size(stores: &RemoteStore, object: &ObjectName) -> Result<u6
     if store.reads.head(&path).await.map_err(failed)?.size == 0 {
         return Ok(0);
     }
-    let first_byte = GetOptions {
-        range: Some((0..1).into()),
-        ..GetOptions::default()
-    };
     Ok(store
         .reads
-        .get_opts(&path, first_byte)
+        .get_opts(&path, first_byte())
         .await
         .map_err(failed)?
         .meta

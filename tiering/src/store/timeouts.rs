@@ -16,6 +16,10 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 512 << 10;
 /// A request without a response for this long, beside its [`transfer_time`], counts as hung.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
+/// A read counts as hung once for each such time without a byte. Two of them end before the second
+/// [`CALL`] does, so a response body that stalls is reported before it fails.
+pub(super) const STALL: Duration = Duration::from_secs(5);
+
 /// The deadline for completing a multipart upload. S3 and Cloud Storage document "several minutes".
 pub(crate) const COMPLETION: Duration = Duration::from_secs(15 * 60);
 /// A completion is sent again after this long without a byte from the store.

@@ -226,7 +226,8 @@ impl<'a> RemoteSearch<'a> {
     }
 
     fn failed(&self, entry: &RemoteLogSegmentMetadata, error: &FetchError) -> ErrorCode {
-        if let Some(suppressed) = self.tier.read_failed(entry.partition) {
+        let (partition, offset) = (entry.partition, entry.base_offset);
+        if let Some(suppressed) = self.tier.note_read_error(partition, offset, error) {
             tracing::warn!(segment = %entry.id, %error, suppressed, "a lookup by timestamp failed in remote storage");
         }
         remote_error(error)

@@ -62,7 +62,7 @@ impl RemoteReads {
             .0
             .get_or_insert_with(|| tier.streams.fetch_for(reader, ended, tenant));
         fetch.read(&read).map_err(|error| {
-            if let Some(suppressed) = tier.read_failed(partition.id()) {
+            if let Some(suppressed) = tier.note_read_error(partition.id(), offset, &error) {
                 let partition = &partition.topic_partition;
                 tracing::warn!(%partition, offset, %error, suppressed, "a remote read failed");
             }

@@ -65,4 +65,19 @@ impl Tier {
         self.failed_reads.fetch_add(1, Ordering::Relaxed);
         self.read_lines.lock().line(partition, monotonic())
     }
+
+    /// As [`Self::read_failed`], and lets the status report a missing or corrupt object.
+    #[doc(hidden)]
+    pub fn note_read_error(
+        &self,
+        partition: TopicIdPartition,
+        offset: Offset,
+        error: &FetchError,
+    ) -> Option<u64> {
+        let now = std::time::Instant::now();
+        self.damaged_reads
+            .lock()
+            .note(partition, offset, error, now);
+        self.read_failed(partition)
+    }
 }

@@ -193,16 +193,14 @@ async fn moves_copy_only_what_is_not_uploaded(partitions: i32, bundle_segment_by
     scene.cluster.stop(3).await;
     scene.cluster.replace_disk(3);
     let before = replicated_bytes(&scene.cluster, &[1, 2]).await;
-    let checks = s3.count("HEAD", "/segments/");
+    let checks = s3.count("GET", "/segments/");
     scene.cluster.resume(3).await;
     let replaced = scene.settle(|_| true).await;
     let bytes = replicated_bytes(&scene.cluster, &[1, 2, 3]).await;
     expect_only_active_segments("replacement", count_on(&replaced, 3), bytes - before);
-    let checks = s3.count("HEAD", "/segments/") - checks;
-    assert!(
-        checks <= 3 * count_on(&replaced, 3),
-        "{checks} HEAD requests"
-    );
+    let checks = s3.count("GET", "/segments/") - checks;
+    // Two objects are checked, and a side object is read.
+    assert!(checks <= 3 * count_on(&replaced, 3), "{checks} GETs");
 
     scene.cluster.add_broker(4).await;
     scene.post("/cluster/balance").await;

@@ -10,7 +10,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore};
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
@@ -310,7 +309,8 @@ impl Inner {
                     ..GetOptions::default()
                 };
                 let mut body = client.get_opts(&piece.object, options).await?.into_stream();
-                while let Some(run) = body.try_next().await? {
+                let key = &piece.name.key;
+                while let Some(run) = piece.store.next_bytes_of_whole(key, &mut body).await? {
                     self.governor.pass(Way::FromBucket, run.len()).await;
                     checksum.update(&run);
                     // Bytes beyond the requested range are dropped, and the checksum then fails.

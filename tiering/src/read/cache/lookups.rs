@@ -6,7 +6,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures::TryStreamExt;
 use object_store::{GetOptions, ObjectStore};
 use strandline_types::{ObjectKind, RemoteLogSegmentMetadata};
 use tokio_util::task::AbortOnDropHandle;
@@ -67,7 +66,9 @@ impl ChunkCache {
                 };
                 let mut body = store.reads.get_opts(&path, options).await?.into_stream();
                 let mut part = Vec::with_capacity(length);
-                while let Some(run) = body.try_next().await?
+                while let Some(run) = store
+                    .next_bytes_of_whole(&piece.name.key, &mut body)
+                    .await?
                     && part.len() + run.len() <= length
                 {
                     part.extend_from_slice(&run);

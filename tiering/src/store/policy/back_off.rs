@@ -8,6 +8,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use reqwest::StatusCode;
+
 use super::health::{Access, Failure};
 
 /// A single failure is normal, and its retry must not compete with objects that keep failing.
@@ -34,9 +36,25 @@ pub(super) type RequestKey = u64;
 pub(super) struct FailedAttempt {
     pub failure: Failure,
     /// `None` without a response.
-    pub status: Option<reqwest::StatusCode>,
+    pub status: Option<StatusCode>,
     /// The store's error or the network's, shortened.
     pub text: String,
+}
+
+impl FailedAttempt {
+    pub fn is_not_found(&self) -> bool {
+        self.status == Some(StatusCode::NOT_FOUND)
+    }
+}
+
+impl From<Failure> for FailedAttempt {
+    fn from(failure: Failure) -> Self {
+        Self {
+            failure,
+            status: None,
+            text: String::new(),
+        }
+    }
 }
 
 /// The requests that compete for the same turns.
@@ -56,6 +74,8 @@ struct FailedObject {
     last: Arc<FailedAttempt>,
     since: Instant,
     requested_at: Instant,
+    /// The last request for which a client has waited.
+    awaited_at: Option<Instant>,
 }
 
 impl FailedObject {
@@ -67,9 +87,16 @@ impl FailedObject {
         self.last.failure == Failure::Denied
     }
 
-    /// Each attempt that hangs takes a whole timeout.
-    fn keeps_failing(&self) -> bool {
-        self.failures >= LASTING_ATTEMPTS || self.is_held() && self.last.failure == Failure::Hung
+    /// Each attempt that hangs takes a whole timeout. Other failures count only for a client, because
+    /// a scrub and an eviction report their own. Only the metadata tell if a missing object matters.
+    fn keeps_failing(&self, now: Instant) -> bool {
+        let is_recent = |at| now.duration_since(at) < REPORTED;
+        if self.last.failure == Failure::Hung {
+            return self.is_held() && is_recent(self.requested_at);
+        }
+        self.failures >= LASTING_ATTEMPTS
+            && self.awaited_at.is_some_and(is_recent)
+            && !self.last.is_not_found()
     }
 }
 
@@ -93,7 +120,15 @@ pub(super) struct StoreBackOff {
 impl StoreBackOff {
     /// Admits a request of a caller that fails without a turn.
     pub fn admit(&mut self, key: RequestKey, now: Instant) -> Result<(), Held> {
+        self.note_awaited(key, now);
         self.take_turn(key, now, |queue| queue)
+    }
+
+    /// A client waits for this request. Has no effect unless the request has failed.
+    pub fn note_awaited(&mut self, key: RequestKey, now: Instant) {
+        if let Some(object) = self.objects.get_mut(&key) {
+            object.awaited_at = Some(now);
+        }
     }
 
     /// Admits a request of a caller that asks again at the next turn.
@@ -152,8 +187,9 @@ impl StoreBackOff {
                 .as_ref()
                 .map_or(1, |one| one.failures.saturating_add(1)),
             last,
-            since: before.map_or(now, |one| one.since),
+            since: before.as_ref().map_or(now, |one| one.since),
             requested_at: now,
+            awaited_at: before.and_then(|one| one.awaited_at),
         };
         self.objects.insert(key, object);
     }
@@ -177,11 +213,7 @@ impl StoreBackOff {
 
     /// The failure of some object that is still wanted, and that no read has got for a while.
     pub fn lasting_read_failure(&self, now: Instant) -> Option<Failure> {
-        let is_lasting = |one: &&FailedObject| {
-            one.access == Access::Read
-                && one.keeps_failing()
-                && now.duration_since(one.requested_at) < REPORTED
-        };
+        let is_lasting = |one: &&FailedObject| one.access == Access::Read && one.keeps_failing(now);
         let object = self.objects.values().find(is_lasting)?;
         Some(object.last.failure)
     }

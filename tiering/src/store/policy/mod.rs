@@ -34,14 +34,14 @@ use object_store::path::Path;
 use strandline_types::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use self::back_off::{FailedAttempt, Held, StoreBackOff};
+use self::back_off::{FailedAttempt, Held, RequestKey, StoreBackOff};
 use self::caller::Patience;
 use self::health::HealthTracker;
 use self::hedging::HedgeBudget;
-use self::target::{Target, key_of_stall};
+use self::target::{Target, key_of_body};
 use super::RemoteStore;
 use super::error_text::lacks_credentials;
-use super::timeouts::{SILENCE, limit_of, transfer_time};
+use super::timeouts::{SILENCE, STALL, transfer_time};
 use crate::meter::Operation;
 
 pub use caller::Caller;
@@ -62,7 +62,7 @@ enum Outcome {
 #[derive(Debug, Default)]
 pub(crate) struct StorePolicy {
     /// The HTTP layer sees each attempt. Otherwise only whole calls are seen.
-    sees_attempts: bool,
+    pub(super) sees_attempts: bool,
     back_off: Mutex<StoreBackOff>,
     health: Mutex<HealthTracker>,
     /// By the caller, and by whether the requests read or write.
@@ -93,7 +93,9 @@ impl StorePolicy {
         if patience != Patience::FailsFast {
             return self.back_off.lock().admit_waiting(target.key, now());
         }
-        self.back_off.lock().admit(target.key, now())
+        let mut back_off = self.back_off.lock();
+        let mut keys = [target.key].into_iter().chain(target.client_key);
+        keys.try_for_each(|key| back_off.admit(key, now()))
     }
 
     /// Awaits a response, and reports a hang after `silence` without waiting for the timeout.
@@ -138,11 +140,28 @@ impl StorePolicy {
         }
     }
 
+    /// `rejection` is the response, unless the store has served the request.
+    fn note_response_for_client(&self, target: &Target, rejection: Option<&FailedAttempt>) {
+        let Some(key) = target.client_key else {
+            return;
+        };
+        match rejection {
+            Some(rejection) => self.note_failed_request(key, Access::Read, rejection),
+            None => self.back_off.lock().note_response(key),
+        }
+    }
+
+    fn note_failed_request(&self, key: RequestKey, access: Access, failed: &FailedAttempt) {
+        let mut back_off = self.back_off.lock();
+        back_off.note_failure(key, access, failed, now());
+        if Caller::in_effect().rules().patience == Patience::FailsFast {
+            back_off.note_awaited(key, now());
+        }
+    }
+
     fn note_failure(&self, target: &Target, failed: &FailedAttempt) {
         let Target { access, key, .. } = *target;
-        self.back_off
-            .lock()
-            .note_failure(key, access, failed, now());
+        self.note_failed_request(key, access, failed);
         let mut health = self.health.lock();
         health.note_failure(access, failed.failure, now());
         let reads_segment = access == Access::Read && target.segment_key.is_some();
@@ -183,12 +202,7 @@ impl StorePolicy {
             }
             Err(error) => {
                 if let Some(failure) = failure_of_directory(error) {
-                    let failed = FailedAttempt {
-                        failure,
-                        status: None,
-                        text: String::new(),
-                    };
-                    self.note_failure(&target, &failed);
+                    self.note_failure(&target, &failure.into());
                 }
             }
         }
@@ -196,7 +210,7 @@ impl StorePolicy {
     }
 
     /// Awaits the next bytes of an object. No timeout ends the read of a file, and a stalled body
-    /// has had a successful response. So each attempt's time without a byte counts as a hang.
+    /// has had a successful response. So each [`STALL`] without a byte counts as a hang.
     async fn watch_bytes<T, E>(
         &self,
         path: &str,
@@ -205,21 +219,14 @@ impl StorePolicy {
         let mut receiving = pin!(receiving);
         let mut stall = None;
         loop {
-            if let Ok(received) = timeout(limit_of(0), &mut receiving).await {
+            if let Ok(received) = timeout(STALL, &mut receiving).await {
                 if let Some(key) = stall.filter(|_| received.is_ok()) {
                     self.back_off.lock().forget(key);
                 }
                 return received;
             }
-            let key = *stall.get_or_insert_with(|| key_of_stall(path));
-            let failed = FailedAttempt {
-                failure: Failure::Hung,
-                status: None,
-                text: String::new(),
-            };
-            self.back_off
-                .lock()
-                .note_failure(key, Access::Read, &failed, now());
+            let key = *stall.get_or_insert_with(|| key_of_body(path));
+            self.note_failed_request(key, Access::Read, &Failure::Hung.into());
         }
     }
 
@@ -286,6 +293,25 @@ impl RemoteStore {
         body: &mut BoxStream<'static, object_store::Result<Bytes>>,
     ) -> object_store::Result<Option<Bytes>> {
         self.policy.watch_bytes(key, body.try_next()).await
+    }
+
+    /// As [`Self::next_bytes`], for a read that does not resume a body that breaks off.
+    pub(crate) async fn next_bytes_of_whole(
+        &self,
+        key: &str,
+        body: &mut BoxStream<'static, object_store::Result<Bytes>>,
+    ) -> object_store::Result<Option<Bytes>> {
+        let received = self.next_bytes(key, body).await;
+        match received {
+            Ok(Some(_)) => {}
+            Ok(None) => self.policy.back_off.lock().forget(key_of_body(key)),
+            Err(_) => {
+                let failed = Failure::ServerError.into();
+                self.policy
+                    .note_failed_request(key_of_body(key), Access::Read, &failed);
+            }
+        }
+        received
     }
 
     /// Runs `attempt` as `caller`, and once more if it is slow and the caller's rule allows that.

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use object_store::client::{
     HttpClient, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
 };
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use tokio::time::{Instant, sleep};
 
 use super::back_off::{FailedAttempt, Held};
@@ -34,8 +35,9 @@ pub(in crate::store) struct Retries {
 }
 
 enum Attempt {
-    /// The store has served the request, or rejected it for a reason that concerns only the request.
-    Response(HttpResponse),
+    Served(HttpResponse),
+    /// For a reason that concerns only the request.
+    Rejected(HttpResponse, FailedAttempt),
     Retriable(FailedAttempt),
     Final(FailedAttempt),
 }
@@ -43,8 +45,9 @@ enum Attempt {
 #[async_trait]
 impl HttpService for Retries {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let rules = Caller::in_effect().rules();
-        let target = Target::of(&request);
+        let caller = Caller::in_effect();
+        let rules = caller.rules();
+        let target = Target::of(&request, caller);
         let deadline = Instant::now() + rules.deadline + time_of_work(&request);
         let mut own_failure = None;
         let mut throttling = None;
@@ -56,7 +59,7 @@ impl HttpService for Retries {
                 return into_result(failed.unwrap_or_else(|| not_sent(&held)));
             }
             let failed = match self.attempt(request.clone(), target.as_ref()).await {
-                Attempt::Response(response) => return Ok(response),
+                Attempt::Served(response) | Attempt::Rejected(response, _) => return Ok(response),
                 Attempt::Final(failed) => return into_result(failed),
                 Attempt::Retriable(failed) => failed,
             };
@@ -112,16 +115,44 @@ impl Retries {
         };
         let may_be_slow = is_completion(&request) || has_many_keys(&request);
         let silence = (!may_be_slow).then(|| SILENCE + time_of_work(&request));
-        let response = self.inner.execute(request);
-        let response = self.policy.watch(target.access, silence, response).await;
-        let (attempt, outcome) = classify(response).await;
+        let has_bytes = request.method() == Method::GET && target.segment_key.is_some();
+        let attempt = async {
+            match classify(self.inner.execute(request).await).await {
+                (Attempt::Served(response), outcome) if has_bytes => {
+                    (with_first_bytes(response).await, outcome)
+                }
+                classified => classified,
+            }
+        };
+        let (attempt, outcome) = self.policy.watch(target.access, silence, attempt).await;
         match &attempt {
-            Attempt::Response(_) => self.policy.note_response(target, outcome),
+            Attempt::Served(_) => {
+                self.policy.note_response(target, outcome);
+                self.policy.note_response_for_client(target, None);
+            }
+            Attempt::Rejected(_, rejection) => {
+                self.policy.note_response(target, outcome);
+                self.policy
+                    .note_response_for_client(target, Some(rejection));
+            }
             Attempt::Retriable(failed) | Attempt::Final(failed) => {
                 self.policy.note_failure(target, failed);
             }
         }
         attempt
+    }
+}
+
+/// A download counts as served with its first bytes, so a body that never begins is a failed attempt.
+async fn with_first_bytes(response: HttpResponse) -> Attempt {
+    let (head, mut body) = response.into_parts();
+    match body.frame().await.transpose() {
+        Ok(first) => {
+            let frames = futures::stream::iter(first.map(Ok)).chain(BodyStream::new(body));
+            let body = HttpResponseBody::new(StreamBody::new(frames));
+            Attempt::Served(HttpResponse::from_parts(head, body))
+        }
+        Err(error) => Attempt::Retriable(failure_without_response(&error)),
     }
 }
 
@@ -137,7 +168,7 @@ fn time_of_work(request: &HttpRequest) -> Duration {
 async fn classify(result: Result<HttpResponse, HttpError>) -> (Attempt, Outcome) {
     let response = match result {
         Ok(response) if response.status().is_success() => {
-            return (Attempt::Response(response), Outcome::Served);
+            return (Attempt::Served(response), Outcome::Served);
         }
         Ok(response) => response,
         Err(error) => return (without_response(&error), Outcome::Rejected),
@@ -145,19 +176,20 @@ async fn classify(result: Result<HttpResponse, HttpError>) -> (Attempt, Outcome)
     let (head, body) = response.into_parts();
     let body = read_error(body).await;
     let code = error_of_s3(&body).map(|(code, _)| code);
-    let Some(failure) = failure_of(head.status.as_u16(), code) else {
+    let failure = failure_of(head.status.as_u16(), code);
+    let failed = FailedAttempt {
+        failure: failure.unwrap_or(Failure::ServerError),
+        status: Some(head.status),
+        text: shortened(&body),
+    };
+    let Some(failure) = failure else {
         let outcome = match code {
             Some("NoSuchBucket" | "ContainerNotFound") => Outcome::NoBucket,
             _ if head.status == StatusCode::NOT_FOUND => Outcome::NoObject,
             _ => Outcome::Rejected,
         };
         let response = HttpResponse::from_parts(head, body.into());
-        return (Attempt::Response(response), outcome);
-    };
-    let failed = FailedAttempt {
-        failure,
-        status: Some(head.status),
-        text: shortened(&body),
+        return (Attempt::Rejected(response, failed), outcome);
     };
     match failure {
         Failure::Denied => (Attempt::Final(failed), Outcome::Rejected),
@@ -178,16 +210,22 @@ fn failure_of(status: u16, code: Option<&str>) -> Option<Failure> {
 }
 
 fn without_response(error: &HttpError) -> Attempt {
-    let failed = |failure| FailedAttempt {
-        failure,
+    let failed = failure_without_response(error);
+    match error.kind() {
+        HttpErrorKind::Decode | HttpErrorKind::Unknown => Attempt::Final(failed),
+        _ => Attempt::Retriable(failed),
+    }
+}
+
+fn failure_without_response(error: &HttpError) -> FailedAttempt {
+    FailedAttempt {
+        failure: match error.kind() {
+            HttpErrorKind::Timeout => Failure::Hung,
+            HttpErrorKind::Decode => Failure::ServerError,
+            _ => Failure::Unreachable,
+        },
         status: None,
         text: one_line(&error.source().map(ToString::to_string).unwrap_or_default()),
-    };
-    match error.kind() {
-        HttpErrorKind::Timeout => Attempt::Retriable(failed(Failure::Hung)),
-        HttpErrorKind::Decode => Attempt::Final(failed(Failure::ServerError)),
-        HttpErrorKind::Unknown => Attempt::Final(failed(Failure::Unreachable)),
-        _ => Attempt::Retriable(failed(Failure::Unreachable)),
     }
 }
 
@@ -216,8 +254,8 @@ fn not_sent(held: &Held) -> FailedAttempt {
 
 fn into_result(failed: FailedAttempt) -> Result<HttpResponse, HttpError> {
     let text = match failed.status {
-        // `object_store` does not retry a denial, and gives it a type of its own.
-        Some(status) if failed.failure == Failure::Denied => {
+        // `object_store` retries neither, and gives each a type of its own.
+        Some(status) if failed.failure == Failure::Denied || failed.is_not_found() => {
             let mut response = HttpResponse::new(failed.text.into());
             *response.status_mut() = status;
             return Ok(response);

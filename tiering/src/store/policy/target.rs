@@ -6,6 +6,7 @@ use object_store::client::HttpRequest;
 use strandline_types::{ObjectKey, SEGMENTS, parse_bundle_key};
 
 use super::back_off::RequestKey;
+use super::caller::Caller;
 use super::health::Access;
 
 /// A read or a write.
@@ -17,11 +18,14 @@ pub(super) struct Target {
     pub segment_key: Option<String>,
     /// The start or a part of a multipart upload, which stores no object yet.
     pub prepares_upload: bool,
+    /// Holds back a read through the cache, if the store lacks or rejects its segment object. Scrubs
+    /// and restores get no such key, because they decide by the store's own response.
+    pub client_key: Option<RequestKey>,
 }
 
 impl Target {
     /// `None` for a delete and for a listing of multipart uploads: a working store may deny both.
-    pub fn of(request: &HttpRequest) -> Option<Self> {
+    pub fn of(request: &HttpRequest, caller: Caller) -> Option<Self> {
         let path = request.uri().path();
         let query = request.uri().query().unwrap_or_default();
         let has = |name| {
@@ -35,9 +39,15 @@ impl Target {
             "PUT" | "POST" if !has("delete") => Access::Write,
             _ => return None,
         };
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        let key = hasher.hash_one((method, path, query));
+        let is_for_client = matches!(caller, Caller::Consumer | Caller::Seek)
+            && access == Access::Read
+            && segment_key(path).is_some();
         Some(Self {
             access,
-            key: BuildHasherDefault::<DefaultHasher>::new().hash_one((method, path, query)),
+            key,
+            client_key: is_for_client.then(|| hasher.hash_one(("client", key))),
             segment_key: segment_key(path).map(str::to_owned),
             prepares_upload: has("uploads") || has("comp=block") || query.contains("partNumber="),
         })
@@ -50,13 +60,14 @@ impl Target {
             key: BuildHasherDefault::<DefaultHasher>::new().hash_one((access, path)),
             segment_key: segment_key(path).map(str::to_owned),
             prepares_upload: false,
+            client_key: None,
         }
     }
 }
 
-/// Differs from the keys of requests, because a stall must hold none of them back.
-pub(super) fn key_of_stall(path: &str) -> RequestKey {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(("stall", path))
+/// Differs from the keys of requests, because a body that stalls or breaks off must hold none of them back.
+pub(super) fn key_of_body(path: &str) -> RequestKey {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(("body", path))
 }
 
 /// `path` begins with a prefix of any depth.

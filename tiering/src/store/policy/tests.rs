@@ -145,6 +145,58 @@ async fn the_rate_of_failing_requests_does_not_grow_with_the_consumers() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn missing_and_rejected_segments_hold_back_consumers_and_no_other_caller() {
+    let key = |number| remote_segment(number, number + 1).key(ObjectKind::Log);
+    for (status, consumers) in [(404, 20), (404, 200), (400, 200)] {
+        let store = Store::failing("", status);
+        let keys: Vec<_> = (0..consumers).map(key).collect();
+        let outage = async {
+            sleep(2 * SECOND).await;
+            store.take_requests();
+            sleep(10 * SECOND).await;
+            assert!((40..=55).contains(&store.take_requests()), "{status}");
+            for key in &keys {
+                assert_eq!(store.get(Caller::Operator, key).await.unwrap(), status);
+            }
+            store.heal();
+            now()
+        };
+        let crowd = join_all(keys.iter().map(|key| store.consume(key.clone())));
+        let (healed, _) = tokio::join!(outage, crowd);
+        assert!(now() - healed < SECOND, "{status}, {consumers}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_read_of_a_missing_object_still_gets_status_404() {
+    let store = Store::failing("", 404);
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    for _ in 0..20 {
+        assert_eq!(store.get(Caller::Consumer, &key).await.unwrap(), 404);
+    }
+    assert!(store.take_requests() < 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_object_is_reported_only_for_a_client_and_a_missing_one_never() {
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    for (caller, status, expected) in [
+        (Caller::Consumer, 403, Some(Failure::Denied)),
+        (Caller::Consumer, 404, None),
+        (Caller::Background, 403, None),
+        (Caller::Operator, 403, None),
+    ] {
+        let store = Store::failing("", status);
+        for _ in 0..20 {
+            assert_eq!(store.get(caller, &key).await.unwrap(), status);
+            sleep(SECOND / 2).await;
+        }
+        let reported = store.policy.back_off.lock().lasting_read_failure(now());
+        assert_eq!(reported, expected, "{caller:?}, {status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn objects_that_keep_failing_delay_no_other_and_are_not_released_by_it() {
     for status in [403, 503] {
         let store = Store::failing("bad", status);
@@ -367,7 +419,7 @@ async fn a_file_of_a_directory_that_keeps_failing_is_reported_beside_files_that_
             });
         let path = Path::from(name);
         let call = policy.watch_call(Access::Read, &path, 0, std::future::ready(result));
-        assert_eq!(call.await.is_ok(), works);
+        assert_eq!(Caller::Consumer.scope(call).await.is_ok(), works);
     };
     let reported = || policy.back_off.lock().lasting_read_failure(now());
     for _ in 0..6 {
@@ -397,7 +449,7 @@ async fn a_file_that_hangs_is_reported_beside_files_that_work_until_it_responds(
         sleep(Duration::from_millis(500)).await;
         for second in 1..60 {
             read("good", 1).await;
-            assert_eq!(reported(), (second >= 12).then_some(Failure::Hung));
+            assert_eq!(reported(), (second >= 10).then_some(Failure::Hung));
         }
     };
     tokio::join!(read("hung", 60), others);

@@ -1,6 +1,7 @@
 //! Checks one object against its recorded length and checksum, and names its fault.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use strandline_tiering::cost::SCRUB_RANGE_BYTES;
@@ -10,13 +11,46 @@ use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideObject, replaced_by};
 use strandline_tiering::store::{RemoteStore, is_throttling};
 use strandline_tiering::upload::SegmentCheck;
+use strandline_types::sync::Mutex;
 use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
+use tokio::time::Instant;
 
 use super::report::{Fault, FaultKind};
 use crate::{BatchCheck, Claimed, RecoveryError};
 
 /// A larger side object or page is not decoded.
 const MAX_DECODED_BYTES: u64 = 256 << 20;
+
+/// Objects count as unreadable once reads have failed for this long.
+const GRACE: Duration = Duration::from_secs(10);
+const GRACE_PAUSE: Duration = Duration::from_millis(500);
+/// A failure after this time without one gets a new grace period. A read that hangs ends sooner.
+const QUIET: Duration = Duration::from_secs(120);
+
+/// The wait for a store that fails for a moment. All objects share it, so that a scrub of many
+/// archived objects waits only once.
+#[derive(Default)]
+pub(super) struct Grace {
+    /// The first failure and the last one.
+    failures: Mutex<Option<(Instant, Instant)>>,
+}
+
+impl Grace {
+    /// Notes a failed read, and returns whether the store may still recover.
+    fn lasts(&self) -> bool {
+        let now = Instant::now();
+        let mut failures = self.failures.lock();
+        let recent = failures.filter(|(_, last)| now.duration_since(*last) < QUIET);
+        let first = recent.map_or(now, |(first, _)| first);
+        *failures = Some((first, now));
+        now.duration_since(first) < GRACE
+    }
+
+    /// Call this for a new scrub, and when a read has succeeded after a failure.
+    pub fn renew(&self) {
+        *self.failures.lock() = None;
+    }
+}
 
 /// One object of an entry.
 #[derive(Clone)]
@@ -72,6 +106,7 @@ pub(super) async fn stream(
 /// throttle one prefix alone, so throttling is an outage even if the marker can be read.
 pub(super) async fn confirmed<T, F: Future<Output = Result<T, ObjectError>>>(
     stores: &RemoteStore,
+    grace: &Grace,
     read: impl Fn() -> F,
 ) -> Result<Result<T, ObjectError>, RecoveryError> {
     let mut is_first = true;
@@ -81,21 +116,28 @@ pub(super) async fn confirmed<T, F: Future<Output = Result<T, ObjectError>>>(
             result => result,
         };
         let Err(ObjectError::Unreadable(object, _)) = &result else {
+            if !is_first {
+                grace.renew();
+            }
             return Ok(result);
         };
         read_marker(stores.locate(object)?.0).await?;
-        if !std::mem::take(&mut is_first) {
+        if grace.lasts() {
+            tokio::time::sleep(GRACE_PAUSE).await;
+        } else if !is_first {
             return Ok(result);
         }
+        is_first = false;
     }
 }
 
 /// `None` if the object is intact.
 pub(super) async fn inspect(
     store: &RemoteStore,
+    grace: &Grace,
     target: Target,
 ) -> Result<Option<Finding>, RecoveryError> {
-    let checked = confirmed(store, || check(store, &target)).await?;
+    let checked = confirmed(store, grace, || check(store, &target)).await?;
     Ok(checked.unwrap_or_else(|error| {
         Some(Finding {
             target,

@@ -46,7 +46,7 @@ use strandline_tiering::restore_point::Run;
 use strandline_tiering::store::RemoteStore;
 use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};
 
-use self::inspection::Target;
+use self::inspection::{Grace, Target};
 use self::report::{Cursor, Position};
 use crate::{Recovery, RecoveryError};
 
@@ -72,6 +72,7 @@ pub struct Scrubber {
     pub repairs: AtomicU64,
     /// Steps run one at a time, which bounds their memory, and lets repairs share one scratch file.
     turn: tokio::sync::Mutex<()>,
+    grace: Grace,
 }
 
 pub(crate) struct Step<'a> {
@@ -89,6 +90,10 @@ pub(crate) struct Step<'a> {
 impl Step<'_> {
     fn store(&self) -> &RemoteStore {
         &self.recovery.tier.store
+    }
+
+    fn grace(&self) -> &Grace {
+        &self.recovery.scrubber.grace
     }
 
     /// An object of the default class.
@@ -129,11 +134,15 @@ impl Recovery {
         topic: Option<&str>,
         cursor: Option<&str>,
     ) -> Result<ScrubReport, RecoveryError> {
+        let is_new = cursor.is_none();
         let cursor = cursor.map_or(Some(Cursor::default()), Cursor::parse);
         let mut cursor = cursor.ok_or_else(|| {
             RecoveryError::Invalid("the cursor is not one that a scrub has returned".into())
         })?;
         let _turn = self.scrubber.turn.lock().await;
+        if is_new {
+            self.scrubber.grace.renew();
+        }
         if mode == ScrubMode::Repair && self.image().recovery().is_read_only() {
             return Err(RecoveryError::ReadOnly);
         }

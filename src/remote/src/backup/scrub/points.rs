@@ -32,7 +32,10 @@ impl Step<'_> {
         let own = keys.partition_point(|key| key.id <= last);
         keys.truncate(own + usize::from(from.is_some()));
         for key in keys {
-            let read = confirmed(self.store(), || read_point_object(self.store(), key)).await?;
+            let read = confirmed(self.store(), self.grace(), || {
+                read_point_object(self.store(), key)
+            })
+            .await?;
             let (object, point) = match read {
                 Ok(read) => read,
                 Err(error) => {
@@ -116,7 +119,11 @@ impl Step<'_> {
         let mut faulty = Vec::new();
         for copy in &part.copies {
             self.count(part.length);
-            match confirmed(self.store(), || read_base_copy(self.store(), part, *copy)).await? {
+            match confirmed(self.store(), self.grace(), || {
+                read_base_copy(self.store(), part, *copy)
+            })
+            .await?
+            {
                 Ok(bytes) => intact = Some(bytes),
                 Err(error) => faulty.push((*copy, error)),
             }
@@ -154,7 +161,10 @@ impl Step<'_> {
         if is_whole(&read_range(self.store(), &object, None).await) {
             return Ok(());
         }
-        let read = confirmed(self.store(), || read_range(self.store(), &object, None)).await?;
+        let read = confirmed(self.store(), self.grace(), || {
+            read_range(self.store(), &object, None)
+        })
+        .await?;
         if is_whole(&read) || !self.is_retained(point.key).await? {
             return Ok(());
         }

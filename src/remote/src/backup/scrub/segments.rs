@@ -46,7 +46,7 @@ impl Step<'_> {
     ) -> Result<(), RecoveryError> {
         let checks: Vec<_> = targets
             .into_iter()
-            .map(|target| inspect(self.store(), target))
+            .map(|target| inspect(self.store(), self.grace(), target))
             .collect();
         let concurrency = if self.mode == ScrubMode::Background {
             1
@@ -123,7 +123,7 @@ impl Step<'_> {
         let mut findings = Vec::new();
         for target in Target::all_of(entry) {
             self.count(target.extent.length);
-            findings.extend(inspect(self.store(), target).await?);
+            findings.extend(inspect(self.store(), self.grace(), target).await?);
         }
         if let Some(Finding { mut fault, .. }) = self.still_named(findings).await?.pop() {
             if fault.kind == FaultKind::Unreadable {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 use strandline_metadata::TopicImage;
 use strandline_node::Node;
@@ -16,7 +16,8 @@ use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPart
 
 use crate::{RecoveryError, Tier};
 
-/// Objects that are asked for at a time.
+const CONCURRENT_PARTITIONS: usize = 8;
+/// Objects of one partition that are asked for at a time.
 const AT_A_TIME: usize = 32;
 /// Faults of a partition that are named; of the others there is the number.
 const NAMED_FAULTS: usize = 100;
@@ -49,13 +50,17 @@ pub async fn verify_tier(
     tier: &Tier,
     topics: Vec<Arc<TopicImage>>,
 ) -> Result<Vec<PartitionVerification>, RecoveryError> {
-    let mut found = Vec::new();
-    for topic in topics {
+    let mut checks = Vec::new();
+    for topic in &topics {
         for partition in topic.partitions.keys() {
-            found.extend(verify(node, tier, &topic, *partition).await?);
+            checks.push((topic.clone(), *partition));
         }
     }
-    Ok(found)
+    let found = futures::stream::iter(checks)
+        .map(|(topic, partition)| async move { verify(node, tier, &topic, partition).await })
+        .buffered(CONCURRENT_PARTITIONS);
+    let found: Vec<_> = found.try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 fn unless_outage<T, E: std::fmt::Display>(
