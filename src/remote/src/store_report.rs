@@ -219,8 +219,8 @@ impl Tier {
     }
 
     /// The error with which consumers keep failing on a segment in this store.
-    fn damage_in(&self, image: &ClusterImage, id: Option<&str>) -> Option<String> {
-        let lasting = self.damaged_reads.lock().lasting(Instant::now());
+    fn failing_read_in(&self, image: &ClusterImage, id: Option<&str>) -> Option<String> {
+        let lasting = self.failing_reads.lock().lasting(Instant::now());
         lasting.into_iter().find_map(|(partition, offset, error)| {
             image.partition(partition)?;
             let mut entries = image.remote_log(partition)?.readable();
@@ -244,7 +244,7 @@ impl Tier {
             None
         };
         let image = node.quorum.image();
-        let read_fault = read_fault.or_else(|| self.damage_in(&image, id));
+        let read_fault = read_fault.or_else(|| self.failing_read_in(&image, id));
         let read_fault = read_fault.or_else(|| {
             let failure = store.failure_of_objects()?;
             Some(format!("the store {failure} for some objects"))

@@ -17,7 +17,7 @@ use strandline_types::{RemoteLogSegmentId, TopicIdPartition};
 use strandline_wire::batch::BatchHeader;
 use tokio_util::sync::CancellationToken;
 
-use crate::read::damage::DamagedReads;
+use crate::read::failing::FailingReads;
 use crate::relay_stats::RelayStats;
 use crate::status::TierStatus;
 use crate::time_lookup::LookupResults;
@@ -55,7 +55,7 @@ pub struct Tier {
     read_throttle: Arc<Throttle>,
     pub(crate) copy_slots: CopySlots,
     pub(crate) read_lines: Mutex<LogLimit<TopicIdPartition>>,
-    pub(crate) damaged_reads: Mutex<DamagedReads>,
+    pub(crate) failing_reads: Mutex<FailingReads>,
     /// A scrub waits for a lost manifest page.
     pub(crate) page_is_wanted: Notify,
 }
@@ -139,7 +139,7 @@ impl Tier {
             rewrites: compaction::RewriteStats::default(),
             relay: RelayStats::default(),
             lookup_results: LookupResults::default(),
-            damaged_reads: Mutex::default(),
+            failing_reads: Mutex::default(),
             bundle_turn: tokio::sync::Mutex::default(),
             read_throttle: reads,
             copy_slots: CopySlots::new(config.number_of(COPIERS)),

@@ -15,13 +15,13 @@
 //! | module | job |
 //! |---|---|
 //! | `records` | single reads and timestamp lookups, and the count of failed reads |
-//! | `damage` | remembers the reads that keep meeting a missing or corrupt object |
+//! | `failing` | remembers the reads that keep meeting a missing or corrupt object |
 //! | `pages` | reads manifest pages, and has the leader rebuild a lost one |
 //! | `state` | the leader epochs and producers for a log that begins after remote segments |
 //! | `cache_reserve` | shrinks the disk cache when the logs need its space |
 
 pub(crate) mod cache_reserve;
-pub(crate) mod damage;
+pub(crate) mod failing;
 mod pages;
 mod records;
 pub(crate) mod state;

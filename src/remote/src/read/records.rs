@@ -75,7 +75,7 @@ impl Tier {
         error: &FetchError,
     ) -> Option<u64> {
         let now = std::time::Instant::now();
-        self.damaged_reads
+        self.failing_reads
             .lock()
             .note(partition, offset, error, now);
         self.read_failed(partition)

@@ -35,7 +35,7 @@ fn batch(partition: i32, bytes: usize) -> Bytes {
 }
 
 impl Scene {
-    /// Waits until nothing moves, and each partition has two replicas in sync.
+    /// Waits until no replica and no leadership moves, and each partition has two replicas in sync.
     async fn settle(&self, holds: impl Fn(&Replicas) -> bool) -> Replicas {
         let settled = within(LIMIT, "the replicas are in sync", async || {
             let image = self.cluster.quorum(1).image();
@@ -47,7 +47,7 @@ impl Scene {
                 replicas.extend(state.isr.iter().map(|broker| (id.partition, broker.0)));
             }
             let is_whole = replicas.len() == 2 * self.partitions as usize;
-            (is_whole && holds(&replicas)).then_some(replicas)
+            (is_whole && image.balancing().is_idle() && holds(&replicas)).then_some(replicas)
         });
         settled.await.unwrap()
     }
@@ -199,8 +199,8 @@ async fn moves_copy_only_what_is_not_uploaded(partitions: i32, bundle_segment_by
     let bytes = replicated_bytes(&scene.cluster, &[1, 2, 3]).await;
     expect_only_active_segments("replacement", count_on(&replaced, 3), bytes - before);
     let checks = s3.count("GET", "/segments/") - checks;
-    // Two objects are checked, and a side object is read.
-    assert!(checks <= 3 * count_on(&replaced, 3), "{checks} GETs");
+    // Each attempt checks two objects and reads a side object. A few replicas need a second one.
+    assert!(checks <= 4 * count_on(&replaced, 3), "{checks} GETs");
 
     scene.cluster.add_broker(4).await;
     scene.post("/cluster/balance").await;

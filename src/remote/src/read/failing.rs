@@ -11,11 +11,11 @@ use strandline_types::{Offset, TopicIdPartition};
 /// A read that races with retention or compaction stops failing sooner.
 const LASTING: Duration = Duration::from_secs(1);
 const LASTING_READS: u32 = 3;
-/// Damage is forgotten this long after the last read that has met it.
+/// A partition is forgotten this long after its last failed read.
 const REPORTED: Duration = Duration::from_secs(8);
 const MAX_PARTITIONS: usize = 1024;
 
-struct Damage {
+struct Failures {
     since: Instant,
     last: Instant,
     reads: u32,
@@ -24,9 +24,9 @@ struct Damage {
 }
 
 #[derive(Default)]
-pub(crate) struct DamagedReads(HashMap<TopicIdPartition, Damage>);
+pub(crate) struct FailingReads(HashMap<TopicIdPartition, Failures>);
 
-impl DamagedReads {
+impl FailingReads {
     pub fn note(
         &mut self,
         partition: TopicIdPartition,
@@ -37,34 +37,39 @@ impl DamagedReads {
         if matches!(error, FetchError::Store { .. }) {
             return;
         }
-        self.0.retain(|_, damage| damage.is_current(now));
+        self.0.retain(|_, failures| failures.is_current(now));
         let before = self.0.remove(&partition);
-        let (since, reads) = before.map_or((now, 0), |damage| (damage.since, damage.reads));
+        let (since, reads) = before.map_or((now, 0), |failures| (failures.since, failures.reads));
         if self.0.len() < MAX_PARTITIONS {
-            let damage = Damage {
+            let failures = Failures {
                 since,
                 last: now,
                 reads: reads.saturating_add(1),
                 offset,
                 error: error.clone(),
             };
-            self.0.insert(partition, damage);
+            self.0.insert(partition, failures);
         }
     }
 
     /// The last failed read of each partition, beginning with the one that has failed for longest.
     pub fn lasting(&self, now: Instant) -> Vec<(TopicIdPartition, Offset, FetchError)> {
-        let current = self.0.iter().filter(|(_, damage)| damage.is_current(now));
-        let mut lasting: Vec<_> = current.filter(|(_, damage)| damage.is_lasting()).collect();
-        lasting.sort_by_key(|(_, damage)| damage.since);
+        let current = self
+            .0
+            .iter()
+            .filter(|(_, failures)| failures.is_current(now));
+        let mut lasting: Vec<_> = current
+            .filter(|(_, failures)| failures.is_lasting())
+            .collect();
+        lasting.sort_by_key(|(_, failures)| failures.since);
         lasting
             .into_iter()
-            .map(|(partition, damage)| (*partition, damage.offset, damage.error.clone()))
+            .map(|(partition, failures)| (*partition, failures.offset, failures.error.clone()))
             .collect()
     }
 }
 
-impl Damage {
+impl Failures {
     fn is_lasting(&self) -> bool {
         self.reads >= LASTING_READS && self.last.duration_since(self.since) >= LASTING
     }
