@@ -11,7 +11,8 @@ import org.apache.flink.streaming.api.functions.sink.v2.DiscardingSink;
 import org.apache.kafka.common.serialization.Deserializer;
 
 /**
- * A Flink job reads a topic from a point in time, checks each record, and prints the seconds from the first record to the last.
+ * A Flink job reads a topic from a point in time, and checks each record. The job prints the seconds from the first record to the end of the
+ * third quarter, and to the last record.
  *
  * <p>Usage: FlinkReplay BOOTSTRAP TOPIC PARTITIONS RECORDS_PER_PARTITION FIRST_RECORD FIRST_TIMESTAMP MAX_DRIFT_MS. A drift of 0 turns watermark
  * alignment off.
@@ -19,6 +20,7 @@ import org.apache.kafka.common.serialization.Deserializer;
 public final class FlinkReplay {
     private static int[] next;
     private static long left;
+    private static long lastQuarter;
     private static long began;
 
     private FlinkReplay() {}
@@ -28,6 +30,7 @@ public final class FlinkReplay {
         next = new int[Integer.parseInt(arguments[2])];
         Arrays.fill(next, first);
         left = next.length * (Long.parseLong(arguments[3]) - first);
+        lastQuarter = left / 4;
         WatermarkStrategy<Long> watermarks = WatermarkStrategy.forMonotonousTimestamps();
         Duration drift = Duration.ofMillis(Long.parseLong(arguments[6]));
         if (!drift.isZero()) {
@@ -52,8 +55,10 @@ public final class FlinkReplay {
             Runtime.getRuntime().halt(1);
         }
         began = began == 0 ? System.nanoTime() : began;
-        if (--left == 0) {
+        if (--left == lastQuarter || left == 0) {
             System.out.println((System.nanoTime() - began) / 1e9);
+        }
+        if (left == 0) {
             Runtime.getRuntime().halt(0);
         }
         return false;

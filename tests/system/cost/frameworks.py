@@ -5,6 +5,7 @@ Usage: frameworks.py DIRECTORY flink|kafka_streams
 
 import os
 import socket
+import statistics
 import struct
 import subprocess
 import sys
@@ -19,6 +20,7 @@ from topics import REMOTE, offload, producer_of
 FIRST_BYTE = 0.05
 RECORD_BYTES = 1000
 INPUTS, RECORDS = 32, 16000
+ROUNDS = 3
 # The record with the number N has this timestamp plus N.
 EPOCH = int(time.time() - 3600) * 1000
 SETTINGS = "strandline.remote.bundle.segment.bytes=0\nstrandline.remote.cache.bytes=0\ngroup.initial.rebalance.delay.ms=0"
@@ -33,38 +35,48 @@ def fill(cluster: Cluster, inputs: list[tuple[str, int]], records: int) -> None:
         assert producer.flush(300) == 0
 
 
-def run(cluster: Cluster, proxy: Proxy, program: str, *arguments: object) -> float:
-    """Runs a program on a broker with empty caches, and returns the seconds from its first record to its last."""
+def run(cluster: Cluster, proxy: Proxy, program: str, *arguments: object) -> list[float]:
+    """Runs a program on a broker with empty caches, and returns the seconds that it prints."""
     cluster.first.stop()
     cluster.first.start()
     proxy.downloaded, proxy.delay = 0, lambda _number: FIRST_BYTE
     command = ["java", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", program, cluster.first.address, *map(str, arguments)]
-    seconds = float(subprocess.run(command, check=True, timeout=300, stdout=subprocess.PIPE).stdout)
+    output = subprocess.run(command, check=True, timeout=300, stdout=subprocess.PIPE).stdout
     proxy.delay = lambda _number: 0
-    return seconds
+    return [float(seconds) for seconds in output.split()]
 
 
-def report(title: str, proxy: Proxy, seconds: float, control_seconds: float) -> bool:
-    """Prints the figures, and returns whether they meet their targets."""
+def report(title: str, proxy: Proxy, seconds: float, control_seconds: float, part: float = 1) -> bool:
+    """Prints the figures, and returns whether they meet their targets. The seconds are those of a part of the records."""
     delivered = INPUTS * RECORDS * RECORD_BYTES
     speed, downloaded = control_seconds / seconds, proxy.downloaded / delivered
-    measured(f"{title}: {delivered / seconds / 1e6:.0f} MB/s, {speed:.2f} of the control's speed, {downloaded:.2f} downloaded")
+    measured(f"{title}: {delivered * part / seconds / 1e6:.0f} MB/s, {speed:.2f} of the control's speed, {downloaded:.2f} downloaded")
     return speed >= 0.7 and downloaded <= 1.3
 
 
 def flink(cluster: Cluster, proxy: Proxy) -> None:
-    """Alignment slows Flink itself, so the control is the slower of an aligned local job and an unaligned remote one."""
+    """Alignment slows Flink itself, so the control is the slower of an aligned local job and an unaligned remote one.
 
-    def job(topic: str, partitions: int, records: int, first: int, drift_ms: int) -> float:
+    The speed is that of the first three quarters. Near the end, a fetch that has only finished partitions waits for
+    `fetch.max.wait.ms`, and the consumer sends no other meanwhile. These waits do not grow with the replay.
+    """
+
+    def job(topic: str, partitions: int, records: int, first: int, drift_ms: int) -> list[float]:
         return run(cluster, proxy, "FlinkReplay", topic, partitions, records, first, EPOCH + first, drift_ms)
+
+    def replay(title: str, drift_ms: int) -> float:
+        rounds = [job("aligned", INPUTS, RECORDS, 0, drift_ms) for _ in range(ROUNDS)]
+        three_quarters, whole = map(statistics.median, zip(*rounds, strict=True))
+        measured(f"Flink, {title}: {three_quarters:.2f} s for three quarters, {whole:.2f} s for all records")
+        return three_quarters
 
     cluster.create("aligned", INPUTS, f"{REMOTE} flush.messages=1000000000")
     fill(cluster, [("aligned", partition) for partition in range(INPUTS)], RECORDS)
-    local = job("aligned", INPUTS, RECORDS, 0, 200)
+    local = replay("aligned from the log", 200)
     offload(cluster, "aligned")
-    unaligned = job("aligned", INPUTS, RECORDS, 0, 0)
-    measured(f"Flink's controls: {local:.1f} s aligned from the log, {unaligned:.1f} s unaligned from the bucket")
-    is_met = report("Flink with watermark alignment", proxy, job("aligned", INPUTS, RECORDS, 0, 200), max(local, unaligned))
+    unaligned = replay("unaligned from the bucket", 0)
+    aligned = replay("aligned from the bucket", 200)
+    is_met = report("Flink with watermark alignment", proxy, aligned, max(local, unaligned), 0.75)
     cluster.create("wide", 1000, f"{REMOTE} flush.messages=1000000000")
     fill(cluster, [("wide", partition) for partition in range(1000)], 500)
     offload(cluster, "wide")
@@ -82,12 +94,13 @@ def kafka_streams(cluster: Cluster, proxy: Proxy) -> None:
         cluster.create(topic, 1, f"{REMOTE} flush.messages=1000000000")
     fill(cluster, [(topic, 0) for topic in topics], RECORDS)
     job = ("StreamsReplay", "input-", INPUTS, RECORDS, Path(sys.argv[1]) / "state")
-    local = run(cluster, proxy, *job)
+    [local] = run(cluster, proxy, *job)
     for topic in topics:
         cluster.alter(topic, "segment.ms=100")
     for topic in topics:
         offload(cluster, topic)
-    assert report("Kafka Streams", proxy, run(cluster, proxy, *job), local)
+    [remote] = run(cluster, proxy, *job)
+    assert report("Kafka Streams", proxy, remote, local)
 
 
 CASES = {"flink": ("FlinkReplay", flink), "kafka_streams": ("StreamsReplay", kafka_streams)}
