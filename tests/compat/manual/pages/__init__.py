@@ -1,0 +1,1 @@
+"""One module for each page, named as `manual.page.module_name` says. Each has a `page`."""
