@@ -449,7 +449,7 @@ impl ChunkCache {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
-        let caller = Caller::current().unwrap_or(Caller::Consumer);
+        let caller = Caller::current().unwrap_or(Caller::Maintenance);
         self.inner.tasks.spawn_on(
             self.inner
                 .stop
@@ -457,6 +457,13 @@ impl ChunkCache {
                 .run_until_cancelled_owned(caller.scope(Box::pin(work))),
             &self.inner.threads,
         )
+    }
+
+    /// As [`Self::start`], for work that a fetch waits for or will need.
+    pub(crate) fn start_for_consumer(&self, work: impl Future + Send + 'static) {
+        self.start(Caller::Consumer.scope(async {
+            work.await;
+        }));
     }
 
     /// The work continues, and fills the cache, if the caller stops waiting.

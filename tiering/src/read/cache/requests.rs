@@ -44,7 +44,7 @@ impl RequestGroup {
             requests: requests.clone(),
             _membership: membership,
         };
-        cache.start(async move {
+        cache.start_for_consumer(async move {
             // No member sends a message, so this returns when the channel closes.
             members.recv().await;
             requests.send();
@@ -249,6 +249,20 @@ mod tests {
     use super::*;
     use crate::orphans::tests::store_with;
     use crate::planner::tests::remote_segment;
+    use crate::store::Caller;
+
+    #[tokio::test]
+    async fn only_work_for_a_fetch_counts_as_a_consumers() {
+        let (_store, cache) = store_with(1).await;
+        let caller = || cache.run(async { Caller::current() });
+        assert_eq!(caller().await.unwrap(), Some(Caller::Maintenance));
+        let named = Caller::Operator.scope(async { caller().await });
+        assert_eq!(named.await.unwrap(), Some(Caller::Operator));
+
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        cache.start_for_consumer(async { sender.send(Caller::current()) });
+        assert_eq!(receiver.await.unwrap(), Some(Caller::Consumer));
+    }
 
     #[tokio::test]
     async fn a_group_sends_its_gets_when_its_last_member_is_cancelled() {

@@ -251,7 +251,7 @@ impl RemoteStreams {
                     cursor,
                     free_bytes,
                 };
-                cache.start(
+                cache.start_for_consumer(
                     stream
                         .closed
                         .clone()
@@ -285,7 +285,7 @@ impl RemoteStreams {
         };
         self.reader
             .cache
-            .start(stream.closed.clone().run_until_cancelled_owned(loading));
+            .start_for_consumer(stream.closed.clone().run_until_cancelled_owned(loading));
     }
 
     fn now_ms(&self) -> u64 {

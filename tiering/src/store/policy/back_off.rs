@@ -120,8 +120,11 @@ pub(super) struct StoreBackOff {
 impl StoreBackOff {
     /// Admits a request of a caller that fails without a turn.
     pub fn admit(&mut self, key: RequestKey, now: Instant) -> Result<(), Held> {
-        self.note_awaited(key, now);
         self.take_turn(key, now, |queue| queue)
+    }
+
+    pub fn is_held(&self, key: RequestKey) -> bool {
+        self.objects.get(&key).is_some_and(FailedObject::is_held)
     }
 
     /// A client waits for this request. Has no effect unless the request has failed.

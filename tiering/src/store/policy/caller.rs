@@ -18,6 +18,8 @@ pub enum Caller {
     Relay,
     /// All work that names no caller.
     Background,
+    /// Such work while it reads through the cache, and so holds permits that consumers need.
+    Maintenance,
     /// A command that a person or a script waits for.
     Operator,
 }
@@ -86,13 +88,14 @@ impl Caller {
         use Patience::{FailsFast, OutlastsThrottling, Waits};
         #[rustfmt::skip]
         let (deadline_s, retries, first_pause_ms, longest_pause_ms, patience, hedging) = match self {
-            Self::Consumer   => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
-            Self::Seek       => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
-            Self::Bootstrap  => (10, 3, 100, 1000, OutlastsThrottling, None),
-            Self::Upload     => (10, 6, 100, 2000, Waits,              None),
-            Self::Relay      => ( 6, 2,  25,   50, FailsFast,          Some(RELAY_HEDGING)),
-            Self::Background => (10, 3, 100,  400, Waits,              None),
-            Self::Operator   => (30, 6, 100, 1000, OutlastsThrottling, None),
+            Self::Consumer    => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
+            Self::Seek        => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
+            Self::Bootstrap   => (10, 3, 100, 1000, OutlastsThrottling, None),
+            Self::Upload      => (10, 6, 100, 2000, Waits,              None),
+            Self::Relay       => ( 6, 2,  25,   50, FailsFast,          Some(RELAY_HEDGING)),
+            Self::Background  => (10, 3, 100,  400, Waits,              None),
+            Self::Maintenance => (10, 3, 100,  400, FailsFast,          Some(READ_HEDGING)),
+            Self::Operator    => (30, 6, 100, 1000, OutlastsThrottling, None),
         };
         Rules {
             deadline: Duration::from_secs(deadline_s),
@@ -117,6 +120,11 @@ impl Caller {
 
     pub(crate) fn in_effect() -> Self {
         Self::current().unwrap_or(Self::Background)
+    }
+
+    /// A Kafka client waits for this caller's requests.
+    pub(super) fn serves_client(self) -> bool {
+        matches!(self, Self::Consumer | Self::Seek | Self::Relay)
     }
 
     /// No attempt of a request begins after this time.

@@ -94,8 +94,14 @@ impl StorePolicy {
             return self.back_off.lock().admit_waiting(target.key, now());
         }
         let mut back_off = self.back_off.lock();
-        let mut keys = [target.key].into_iter().chain(target.client_key);
-        keys.try_for_each(|key| back_off.admit(key, now()))
+        // A request takes one turn, even if both keys are held. Any response releases `target.key`,
+        // so that key has the newer failure.
+        let client_key = target.client_key.filter(|_| !back_off.is_held(target.key));
+        let key = client_key.unwrap_or(target.key);
+        if Caller::in_effect().serves_client() {
+            back_off.note_awaited(key, now());
+        }
+        back_off.admit(key, now())
     }
 
     /// Awaits a response, and reports a hang after `silence` without waiting for the timeout.
@@ -154,7 +160,7 @@ impl StorePolicy {
     fn note_failed_request(&self, key: RequestKey, access: Access, failed: &FailedAttempt) {
         let mut back_off = self.back_off.lock();
         back_off.note_failure(key, access, failed, now());
-        if Caller::in_effect().rules().patience == Patience::FailsFast {
+        if Caller::in_effect().serves_client() {
             back_off.note_awaited(key, now());
         }
     }

@@ -18,7 +18,7 @@ pub(super) struct Target {
     pub segment_key: Option<String>,
     /// The start or a part of a multipart upload, which stores no object yet.
     pub prepares_upload: bool,
-    /// Holds back a read through the cache, if the store lacks or rejects its segment object. Scrubs
+    /// Holds back a client's read, if the store lacks or rejects its segment object. Scrubs
     /// and restores get no such key, because they decide by the store's own response.
     pub client_key: Option<RequestKey>,
 }

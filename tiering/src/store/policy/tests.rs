@@ -18,13 +18,14 @@ use crate::planner::tests::remote_segment;
 use crate::store::error_text::{describe, is_throttling, is_transient, is_unsent};
 use crate::store::transport::{failure, request};
 
-const CALLERS: [Caller; 7] = [
+const CALLERS: [Caller; 8] = [
     Caller::Consumer,
     Caller::Seek,
     Caller::Bootstrap,
     Caller::Upload,
     Caller::Relay,
     Caller::Background,
+    Caller::Maintenance,
     Caller::Operator,
 ];
 const SECOND: Duration = Duration::from_secs(1);
@@ -156,7 +157,10 @@ async fn missing_and_rejected_segments_hold_back_consumers_and_no_other_caller()
             sleep(10 * SECOND).await;
             assert!((40..=55).contains(&store.take_requests()), "{status}");
             for key in &keys {
-                assert_eq!(store.get(Caller::Operator, key).await.unwrap(), status);
+                for caller in [Caller::Operator, Caller::Maintenance] {
+                    assert_eq!(store.get(caller, key).await.unwrap(), status);
+                    assert_ne!(store.take_requests(), 0, "{caller:?}");
+                }
             }
             store.heal();
             now()
@@ -164,6 +168,28 @@ async fn missing_and_rejected_segments_hold_back_consumers_and_no_other_caller()
         let crowd = join_all(keys.iter().map(|key| store.consume(key.clone())));
         let (healed, _) = tokio::join!(outage, crowd);
         assert!(now() - healed < SECOND, "{status}, {consumers}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_recovers_after_any_two_kinds_of_failure() {
+    let key = remote_segment(0, 1).key(ObjectKind::Log);
+    let statuses = [400, 403, 404, 500, 503];
+    for (first, second) in statuses.into_iter().flat_map(|a| statuses.map(|b| (a, b))) {
+        let store = Store::failing("", first);
+        let outage = async {
+            sleep(5 * SECOND).await;
+            store.fail("", second);
+            // The rejections of a consumer's reads do not hold these requests back.
+            for _ in 0..2 {
+                let _ = store.get(Caller::Background, &key).await;
+            }
+            sleep(5 * SECOND).await;
+            store.heal();
+        };
+        let reading = timeout(40 * SECOND, store.consume(key.clone()));
+        let (read, ()) = tokio::join!(reading, outage);
+        assert!(read.is_ok(), "{first}, then {second}");
     }
 }
 
@@ -184,6 +210,7 @@ async fn a_failing_object_is_reported_only_for_a_client_and_a_missing_one_never(
         (Caller::Consumer, 403, Some(Failure::Denied)),
         (Caller::Consumer, 404, None),
         (Caller::Background, 403, None),
+        (Caller::Maintenance, 403, None),
         (Caller::Operator, 403, None),
     ] {
         let store = Store::failing("", status);
