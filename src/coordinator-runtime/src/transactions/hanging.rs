@@ -184,7 +184,7 @@ async fn check_with_remote_log(
     } = suspect.transaction;
     let found = match (&service.tier, log, first_offset) {
         (Some(tier), Some(log), Some(first_offset)) => {
-            let reading = remote_result(tier, log, producer.id, first_offset);
+            let reading = remote_result(tier, &suspect.partition, log, producer.id, first_offset);
             let read = tokio::time::timeout(STORE_TIMEOUT, reading).await;
             read.map_err(RemoteResultError::from)
                 .and_then(|read| Ok(read?))

@@ -3,14 +3,16 @@
 //! A segment is uploaded below the last stable offset, so each of its transactions was decided, and
 //! its side object lists those that were aborted (ADR 55). The others were committed.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use strandline_log::decode_transaction_index;
 use strandline_metadata::RemoteLogImage;
 use strandline_node::Node;
 use strandline_replica::RemoteStateError;
+use strandline_replica::partition::Partition;
 use strandline_tiering::cache::FetchError;
-use strandline_tiering::side::SectionKind;
+use strandline_tiering::side::{SectionKind, SideObject};
 use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicIdPartition};
 use strandline_wire::batch::TransactionResult;
 
@@ -23,6 +25,43 @@ pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {
     log.map_or(0, |log| log.highest_remote_offset().saturating_add(1))
 }
 
+/// What one segment's side object says about a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Evidence {
+    Aborted,
+    NotAborted,
+    /// The transaction is not listed, but compaction may have removed its records before the upload.
+    NotAbortedOrRemoved,
+    /// The side object is lost or corrupt.
+    Unreadable,
+}
+
+impl Evidence {
+    fn of(side: &SideObject, producer_id: i64, offsets: Range<Offset>) -> Self {
+        let list = side.section(SectionKind::AbortedTransactions);
+        let Some(aborted) = decode_transaction_index(&list.unwrap_or_default()) else {
+            return Self::Unreadable;
+        };
+        let mut own = aborted.iter().filter(|t| t.producer_id == producer_id);
+        if own.any(|transaction| transaction.overlaps(offsets.start, offsets.end)) {
+            Self::Aborted
+        } else if side.section(SectionKind::Keys).is_some() {
+            Self::NotAbortedOrRemoved
+        } else {
+            Self::NotAborted
+        }
+    }
+}
+
+/// The result that the first and the last segment of a transaction prove together.
+fn proved_result(evidence: &[Evidence]) -> Option<TransactionResult> {
+    if evidence.contains(&Evidence::Aborted) {
+        return Some(TransactionResult::Abort);
+    }
+    let is_complete = !evidence.is_empty() && !evidence.contains(&Evidence::Unreadable);
+    (is_complete || evidence.contains(&Evidence::NotAborted)).then_some(TransactionResult::Commit)
+}
+
 /// The result of the producer's transaction that begins at `first_offset` and is open at the end
 /// of the remote log. `None` if no remote segment can tell.
 ///
@@ -30,13 +69,14 @@ pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {
 /// The store has failed, and a later attempt may succeed.
 pub(super) async fn remote_result(
     tier: &Arc<Tier>,
+    partition: &Partition,
     log: &RemoteLogImage,
     producer_id: i64,
     first_offset: Offset,
 ) -> Result<Option<TransactionResult>, RemoteStateError> {
     let overlaps = |s: &RemoteLogSegmentMetadata| !s.is_gap() && s.end_offset > first_offset;
     let entries: Vec<_> = log.readable().filter(|entry| overlaps(entry)).collect();
-    let mut result = None;
+    let mut evidence = Vec::new();
     // Compaction may have removed an aborted transaction before one of the uploads, so both the
     // first and the last segment of the transaction are read.
     for (entry, is_last) in [(entries.first(), false), (entries.last(), true)] {
@@ -54,21 +94,43 @@ pub(super) async fn remote_result(
         // Connections to the store belong to the threads that opened them.
         let reading = async move { reader.reader.cache.side(&segment).await };
         let side = tier.spawn(reading).await;
-        let side = match side? {
-            Ok(side) => side,
+        let found = match side? {
+            Ok(side) => Evidence::of(&side, producer_id, first_offset..end_offset),
             Err(error @ FetchError::Store { .. }) => return Err(error.into()),
-            // The side object is lost or corrupt.
-            Err(_) => continue,
+            Err(_) => Evidence::Unreadable,
         };
-        let list = side.section(SectionKind::AbortedTransactions);
-        let Some(aborted) = decode_transaction_index(&list.unwrap_or_default()) else {
-            continue;
-        };
-        let mut own = aborted.iter().filter(|t| t.producer_id == producer_id);
-        if own.any(|transaction| transaction.overlaps(first_offset, end_offset)) {
-            return Ok(Some(TransactionResult::Abort));
+        // A segment with too many keys lacks the section that marks it as compacted.
+        if found == Evidence::NotAborted && partition.config().cleanup_policy.compact {
+            evidence.push(Evidence::NotAbortedOrRemoved);
+        } else {
+            evidence.push(found);
         }
-        result = Some(TransactionResult::Commit);
+        if found == Evidence::Aborted {
+            break;
+        }
     }
-    Ok(result)
+    Ok(proved_result(&evidence))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Evidence::{Aborted, NotAborted, NotAbortedOrRemoved, Unreadable};
+    use super::TransactionResult::{Abort, Commit};
+    use super::proved_result;
+
+    #[test]
+    fn a_compacted_segment_proves_no_commit_beside_an_unreadable_one() {
+        assert_eq!(proved_result(&[]), None);
+        for (one, other, expected) in [
+            (Unreadable, Unreadable, None),
+            (Unreadable, NotAbortedOrRemoved, None),
+            (Unreadable, NotAborted, Some(Commit)),
+            (Unreadable, Aborted, Some(Abort)),
+            (NotAbortedOrRemoved, NotAbortedOrRemoved, Some(Commit)),
+            (NotAbortedOrRemoved, Aborted, Some(Abort)),
+        ] {
+            assert_eq!(proved_result(&[one, other]), expected);
+            assert_eq!(proved_result(&[other, one]), expected);
+        }
+    }
 }
