@@ -84,6 +84,8 @@ def flink(cluster: Cluster, proxy: Proxy) -> None:
     job("wide", 1000, 500, 450, 0)
     seconds = time.monotonic() - began
     measured(f"Flink from a timestamp in 1 000 partitions: {seconds:.1f} s with all starts, {proxy.downloaded / 1e6:.0f} MB downloaded")
+    # A seek may cost 300 kB a partition, and a read twice the 50 records that it returns.
+    assert proxy.downloaded <= 1000 * (300_000 + 2 * 50 * RECORD_BYTES), "the seek has downloaded too much"
     assert is_met, "the aligned job has missed a target"
 
 
