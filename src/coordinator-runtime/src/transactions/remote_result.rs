@@ -25,7 +25,7 @@ pub fn remote_end_offset(node: &Node, partition: TopicIdPartition) -> Offset {
     log.map_or(0, |log| log.highest_remote_offset().saturating_add(1))
 }
 
-/// What one segment's side object says about a transaction.
+/// The statement of one segment's side object about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     Aborted,
@@ -59,7 +59,10 @@ fn proved_result(evidence: &[Evidence]) -> Option<TransactionResult> {
         return Some(TransactionResult::Abort);
     }
     let is_complete = !evidence.is_empty() && !evidence.contains(&Evidence::Unreadable);
-    (is_complete || evidence.contains(&Evidence::NotAborted)).then_some(TransactionResult::Commit)
+    // Only the first segment suffices alone. A side object that a scrub has rebuilt lacks the
+    // transactions whose records are all in earlier segments.
+    let is_committed = is_complete || evidence.first() == Some(&Evidence::NotAborted);
+    is_committed.then_some(TransactionResult::Commit)
 }
 
 /// The result of the producer's transaction that begins at `first_offset` and is open at the end
@@ -119,12 +122,13 @@ mod tests {
     use super::proved_result;
 
     #[test]
-    fn a_compacted_segment_proves_no_commit_beside_an_unreadable_one() {
+    fn beside_an_unreadable_segment_only_an_uncompacted_first_one_proves_a_commit() {
         assert_eq!(proved_result(&[]), None);
+        assert_eq!(proved_result(&[NotAborted, Unreadable]), Some(Commit));
+        assert_eq!(proved_result(&[Unreadable, NotAborted]), None);
         for (one, other, expected) in [
             (Unreadable, Unreadable, None),
             (Unreadable, NotAbortedOrRemoved, None),
-            (Unreadable, NotAborted, Some(Commit)),
             (Unreadable, Aborted, Some(Abort)),
             (NotAbortedOrRemoved, NotAbortedOrRemoved, Some(Commit)),
             (NotAbortedOrRemoved, Aborted, Some(Abort)),

@@ -449,7 +449,10 @@ impl ChunkCache {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
-        let caller = Caller::current().unwrap_or(Caller::Maintenance);
+        let caller = match Caller::in_effect() {
+            Caller::Background => Caller::Maintenance,
+            named => named,
+        };
         self.inner.tasks.spawn_on(
             self.inner
                 .stop

@@ -256,6 +256,8 @@ mod tests {
         let (_store, cache) = store_with(1).await;
         let caller = || cache.run(async { Caller::current() });
         assert_eq!(caller().await.unwrap(), Some(Caller::Maintenance));
+        let background = Caller::Background.scope(async { caller().await });
+        assert_eq!(background.await.unwrap(), Some(Caller::Maintenance));
         let named = Caller::Operator.scope(async { caller().await });
         assert_eq!(named.await.unwrap(), Some(Caller::Operator));
 

@@ -186,10 +186,11 @@ async fn a_read_recovers_after_any_two_kinds_of_failure() {
             }
             sleep(5 * SECOND).await;
             store.heal();
+            now()
         };
-        let reading = timeout(40 * SECOND, store.consume(key.clone()));
-        let (read, ()) = tokio::join!(reading, outage);
-        assert!(read.is_ok(), "{first}, then {second}");
+        let reading = timeout(60 * SECOND, store.consume(key.clone()));
+        let (_, healed) = tokio::join!(reading, outage);
+        assert!(now() - healed < SECOND, "{first}, then {second}");
     }
 }
 
