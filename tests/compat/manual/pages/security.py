@@ -4,6 +4,9 @@ from manual.clusters import secured_cluster
 from manual.page import Page
 
 page = Page("docs/SECURITY.md", secured_cluster, is_task_page=True)
+page.expect(r"kafka-acls.sh --add", is_unordered=True)
+page.expect(r"kafka-console-consumer.sh", exact=r"total of \d+")
+page.expect(r"kafka-topics.sh --command-config app.properties --create", status=1)
 
 
 @page.check(r"kafka-console-consumer.sh .*--group billing")
