@@ -64,10 +64,11 @@ impl Channel {
         client_id: &str,
         security: &ClientSecurity,
     ) -> Result<Self, ClientError> {
-        let mut connection = Connection::open_within(address, security, CONNECT_TIMEOUT).await?;
+        let connection = Connection::open_within(address, security, CONNECT_TIMEOUT).await;
+        let mut connection = connection.map_err(ClientError::without_retry_of_tls)?;
         connection.codec.client_id = StrBytes::from_string(client_id.to_owned());
         let answer = tokio::time::timeout(CONNECT_TIMEOUT, ask_versions(&mut connection)).await;
-        let answer = match answer {
+        let answer = match answer.map(|answer| answer.map_err(ClientError::without_retry_of_tls)) {
             Err(_) => Err(connection.codec.failed(io::ErrorKind::TimedOut)),
             Ok(Err(ClientError::Io { .. })) => Err(connection.codec.closed()),
             Ok(answer) => answer,

@@ -154,12 +154,22 @@ impl Cluster {
             self.resolve().await?;
         }
         loop {
+            let mut tls_error = None;
             for address in &self.addresses() {
                 match self.channel(address).await {
                     Ok(channel) => return Ok(channel),
+                    // Another address may be a listener without TLS.
+                    Err(error) if error.needs_tls() => {
+                        last = error.to_string();
+                        tls_error = Some(error);
+                    }
                     Err(error @ ClientError::Authentication { .. }) => return Err(error),
                     Err(error) => last = error.to_string(),
                 }
+            }
+            // A client that knows the brokers has had a response without TLS, and may get another.
+            if let Some(error) = tls_error.filter(|_| self.state.lock().nodes.is_empty()) {
+                return Err(error);
             }
             let pause = backoff.next_pause();
             if began.elapsed() + pause > self.options.api_timeout {

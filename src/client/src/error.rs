@@ -5,6 +5,15 @@ use std::time::Duration;
 use strandline_wire::{ErrorCode, StrBytes};
 use thiserror::Error;
 
+/// The reason of the error of a client without TLS on a listener with TLS.
+#[doc(hidden)]
+pub const NEEDS_TLS: &str = "the listener has TLS: the client needs security.protocol=SSL or SASL_SSL, which a tool reads from the file of --command-config";
+
+/// A TLS alert has arrived in place of a response.
+#[derive(Debug, Error)]
+#[error("the listener has TLS, and this client does not")]
+pub(crate) struct TlsAlert;
+
 #[derive(Debug, Error)]
 pub enum ClientError {
     #[error("{address}: {source}")]
@@ -62,6 +71,23 @@ impl ClientError {
         }
     }
 
+    /// Turns a [`TlsAlert`] into an error that no caller retries.
+    pub(crate) fn without_retry_of_tls(self) -> Self {
+        match self {
+            Self::Io { address, source }
+                if source.get_ref().is_some_and(|inner| inner.is::<TlsAlert>()) =>
+            {
+                let reason = NEEDS_TLS.to_owned();
+                Self::Authentication { address, reason }
+            }
+            other => other,
+        }
+    }
+
+    pub(crate) fn needs_tls(&self) -> bool {
+        matches!(self, Self::Authentication { reason, .. } if reason == NEEDS_TLS)
+    }
+
     /// Whether another attempt, with fresh metadata, may go well.
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -98,6 +124,7 @@ impl ClientError {
         let class = match self {
             Self::Broker { code, .. } => code.exception(),
             Self::Unreachable { .. } | Self::TimedOut { .. } => "TimeoutException",
+            Self::Authentication { .. } if self.needs_tls() => "SslAuthenticationException",
             Self::Authentication { .. } => "SaslAuthenticationException",
             Self::UnsupportedApi { .. } => "UnsupportedVersionException",
             Self::Io { .. } | Self::Closed { .. } => "DisconnectException",

@@ -16,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
 use crate::ClientError;
+use crate::error::TlsAlert;
 
 /// Largest answer that is read.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -147,6 +148,10 @@ pub(crate) async fn write_frame(
 
 pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let length = stream.read_i32().await?;
+    // The record type and the version of a TLS alert. As a length, they exceed the limit.
+    if let [21, 3, 0..=4, 0] = length.to_be_bytes() {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, TlsAlert));
+    }
     let length = usize::try_from(length)
         .ok()
         .filter(|l| *l <= MAX_RESPONSE_BYTES)

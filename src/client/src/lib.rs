@@ -29,6 +29,8 @@ pub use client::Client;
 pub use cluster::{ClientOptions, Cluster, CoordinatorType, Node};
 pub use connection::Connection;
 pub use consumer::{Consumed, Consumer, ConsumerOptions, OffsetReset};
+#[doc(hidden)]
+pub use error::NEEDS_TLS;
 pub use error::{ClientError, check};
 pub use group_member::{GroupOptions, GroupProtocol};
 pub use group_protocol::{decode_assigned_topics, decode_assignment};
