@@ -5,14 +5,15 @@ use std::net::IpAddr;
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use reqwest::{Client, Method, redirect};
 use strandline_broker::settings::Properties;
 use strandline_metadata::config::BrokerConfig;
 use strandline_security::ClientSecurity;
 use strandline_security::sasl::Mechanism;
-use strandline_tools::client_options;
+use strandline_tools::connections::{Protocol, explain_other_address};
+use strandline_tools::{Failure, client_options};
 
 /// For the look-up of the name, TCP and TLS together.
 const CONNECT: Duration = Duration::from_secs(15);
@@ -23,7 +24,12 @@ const RESPONSE: Duration = Duration::from_secs(20);
 /// For the choice between several brokers.
 const PROBE: Duration = Duration::from_secs(3);
 
-pub const HTTP_VARIABLE: &str = "STRANDLINE_HTTP";
+const POLL: Duration = Duration::from_millis(500);
+
+/// After this time a destructive command names its cluster without the id.
+const CLUSTER_ID: Duration = Duration::from_secs(5);
+
+pub const HTTP_VARIABLE: &str = Protocol::Http.variable();
 
 static DEFAULT_ADDRESS: LazyLock<String> = LazyLock::new(|| {
     let given = std::env::var(HTTP_VARIABLE).ok();
@@ -34,10 +40,10 @@ static DEFAULT_ADDRESS: LazyLock<String> = LazyLock::new(|| {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Pages {
     /// Address of a process's HTTP listener, with https:// in front where it has TLS. Several addresses are separated by
-    /// commas. Default: that of the properties file, if the command has one, or STRANDLINE_HTTP, or else 127.0.0.1:9644.
+    /// commas. Default: that of the properties file, if the command has one, or STRANDLINE_HTTP, or those of the connection, or else 127.0.0.1:9644.
     #[arg(long)]
     pub http: Option<String>,
-    /// A properties file with client settings.
+    /// A properties file with client settings. Default: STRANDLINE_COMMAND_CONFIG, or else that of the connection.
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
 }
@@ -83,44 +89,60 @@ impl Pages {
             .await
     }
 
-    /// The first address that responds, or else the last one.
+    /// The first address that can serve a request, or else the first that responds, or else the last one.
     pub async fn live_address(&self) -> &str {
-        let mut address = self.first_address();
-        for next in self.addresses().skip(1) {
-            if self.get_within(PROBE, address, "/livez").await.is_ok() {
-                break;
+        let mut addresses = self.addresses().peekable();
+        let mut unavailable = None;
+        while let Some(address) = addresses.next() {
+            if addresses.peek().is_none() && unavailable.is_none() {
+                return address;
             }
-            address = next;
+            if self.get_within(PROBE, address, "/livez").await.is_ok() {
+                if self.unavailability(address).await.is_none() {
+                    return address;
+                }
+                unavailable.get_or_insert(address);
+            }
         }
-        address
+        unavailable.unwrap_or_default()
+    }
+
+    /// The reason, if the process responds with 503, as a broker does while it opens its logs.
+    pub(crate) async fn unavailability(&self, address: &str) -> Option<String> {
+        let response = self.get_within(PROBE, address, "/cluster/operations").await;
+        let (_, body) = response.ok().filter(|(status, _)| *status == 503)?;
+        let reason = text_field(&body, "reason").unwrap_or(body);
+        Some(format!("{address}: {reason}"))
+    }
+
+    /// For a command that waits: returns when a broker no longer responds with 503, or after `limit`.
+    pub(crate) async fn wait_until_available(&self, limit: Duration) {
+        let began = Instant::now();
+        let mut printed = String::new();
+        while began.elapsed() < limit
+            && let Some(reason) = self.unavailability(self.live_address().await).await
+        {
+            if reason != printed {
+                eprintln!("waiting: {reason}");
+                printed = reason;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub(crate) async fn cluster_id(&self, address: &str) -> Option<String> {
+        let response = self
+            .get_within(CLUSTER_ID, address, "/cluster/status")
+            .await;
+        text_field(&response.ok()?.1, "cluster_id")
     }
 
     /// Without `--http`, a command that is given a node's file talks to that node.
     pub fn default_to_node(&mut self, properties: &Properties) -> Result<(), String> {
-        if self.http.is_some() {
-            return Ok(());
+        if self.http.is_none() {
+            let address = address_of_node(properties);
+            self.http = Some(address.map_err(|failure| failure.stderr.unwrap_or_default())?);
         }
-        let resolved = properties.resolved().map_err(|e| e.to_string())?;
-        let file = BrokerConfig {
-            file: resolved.to_map(),
-            ..BrokerConfig::default()
-        };
-        let listener = file.get("strandline.http.listener").unwrap_or_default();
-        let (host, port) = listener.rsplit_once(':').ok_or(
-            "strandline.http.listener: the node has no HTTP listener; name another one with --http",
-        )?;
-        let host = if matches!(host, "" | "0.0.0.0" | "[::]") {
-            "localhost"
-        } else {
-            host
-        };
-        let has_tls = file
-            .get("strandline.http.security.protocol")
-            .is_some_and(|protocol| protocol.to_uppercase().ends_with("SSL"));
-        self.http = Some(format!(
-            "{}://{host}:{port}",
-            if has_tls { "https" } else { "http" }
-        ));
         Ok(())
     }
 
@@ -202,16 +224,23 @@ impl Pages {
         } else {
             ClientSecurity::default()
         };
+        let explain = || {
+            if self.command_config.is_none() {
+                explain_other_address(Protocol::Http, address);
+            }
+        };
         let failed = |error: reqwest::Error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
             let cause = causes.last().map(ToString::to_string).unwrap_or_default();
             if cause.contains("UnknownIssuer") {
+                explain();
                 format!("{url}: {cause} (name the cluster's CA in the file of --command-config)")
             } else if error.is_connect() || error.is_builder() {
                 format!(
                     "{url}: {cause} (--http is the broker's strandline.http.listener, and the broker must run)"
                 )
             } else if !is_secure && cause.contains("invalid HTTP version") {
+                explain();
                 format!("{url}: the listener has TLS; put https:// in front of --http")
             } else {
                 format!(
@@ -238,8 +267,43 @@ impl Pages {
         };
         let response = request.send().await.map_err(failed)?;
         let status = response.status().as_u16();
+        if status == 401 {
+            explain();
+        }
         Ok((status, response.text().await.map_err(failed)?))
     }
+}
+
+/// The HTTP listener of a node's file, as seen from the node's machine.
+pub(crate) fn address_of_node(properties: &Properties) -> Result<String, Failure> {
+    let resolved = properties
+        .resolved()
+        .map_err(|e| Failure::stderr(e.to_string()))?;
+    let file = BrokerConfig {
+        file: resolved.to_map(),
+        ..BrokerConfig::default()
+    };
+    let listener = file.get("strandline.http.listener").unwrap_or_default();
+    let (host, port) = listener.rsplit_once(':').ok_or_else(|| {
+        Failure::stderr(
+            "strandline.http.listener: the node has no HTTP listener; name another one with --http",
+        )
+    })?;
+    let host = if matches!(host, "" | "0.0.0.0" | "[::]") {
+        "localhost"
+    } else {
+        host
+    };
+    let has_tls = file
+        .get("strandline.http.security.protocol")
+        .is_some_and(|protocol| protocol.to_uppercase().ends_with("SSL"));
+    let scheme = if has_tls { "https" } else { "http" };
+    Ok(format!("{scheme}://{host}:{port}"))
+}
+
+fn text_field(json: &str, name: &str) -> Option<String> {
+    let value: serde_json::Value = serde_json::from_str(json).ok()?;
+    Some(value.get(name)?.as_str()?.to_owned())
 }
 
 fn is_loopback(url: &str) -> bool {

@@ -9,6 +9,7 @@ mod panic_deadline;
 mod reference;
 mod service_manager;
 mod stop_signal;
+mod target;
 mod values;
 mod watchdog;
 
@@ -24,6 +25,7 @@ use commands::server::Threads;
 use http_get::Pages;
 use stop_signal::StopSignal;
 use strandline_tools::migrate_groups::{self, MigrateGroups};
+use target::Clusters;
 
 /// A Kafka-compatible broker with built-in tiered storage.
 #[derive(Parser)]
@@ -90,6 +92,11 @@ enum Command {
     Cluster {
         #[command(subcommand)]
         command: commands::cluster::ClusterCommand,
+    },
+    /// Saved connections, which replace --bootstrap-server, --http and --command-config.
+    Connection {
+        #[command(subcommand)]
+        command: commands::connection::ConnectionCommand,
     },
     /// Cluster links, which copy the topics of Kafka or Strandline at the same offsets.
     Link {
@@ -207,7 +214,7 @@ enum TierCommand {
     /// Brings a deleted topic back, from the last restore point that has it.
     Undelete(commands::tier_clone::TierClone),
     /// Makes a new topic with the records and settings of another, without copying remote segments.
-    #[command(mut_arg("to", |to| to.required(true)))]
+    #[command(mut_arg("to", |to| to.required(true).help("The name of the new topic")))]
     Clone(commands::tier_clone::TierClone),
     /// Reads every remote segment and restore point, and checks it. Exits with 1 if a fault remains.
     Scrub(commands::tier_scrub::TierScrub),
@@ -247,7 +254,10 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     if let Some((tool, arguments)) = kafka_tool(std::env::args_os().collect()) {
         return run_tool(tool, arguments);
     }
-    let matches = command_line(version).get_matches();
+    let (matches, clusters) = match target::parse(command_line(version)) {
+        Ok(parsed) => parsed,
+        Err(failure) => return failed(&failure.stderr.unwrap_or_default()),
+    };
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let has_broker = arguments.command.has_broker();
     if has_broker {
@@ -280,7 +290,7 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         panic_deadline::install(THREADS_TO_END);
     }
     // Standard error may block, and the process must still end.
-    let code = run_on_runtime(arguments.command, signal, version, |message| {
+    let code = run_on_runtime(arguments.command, clusters, signal, version, |message| {
         log_writer::write_message(writer.as_deref(), message);
         ExitCode::FAILURE
     });
@@ -292,6 +302,7 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
 
 fn run_on_runtime(
     command: Command,
+    clusters: Clusters,
     signal: Option<StopSignal>,
     version: &'static str,
     failed: impl Fn(&str) -> ExitCode,
@@ -323,14 +334,14 @@ fn run_on_runtime(
     {
         return failed(&format!("no runtime: {error}"));
     }
-    let result = runtime.block_on(run(command, signal, version));
+    let result = runtime.block_on(run(command, clusters, signal, version));
     // Only a thread that a disk or a name server blocks still runs; the process ends without that thread.
     runtime.shutdown_timeout(THREADS_TO_END);
     result.unwrap_or_else(|message| failed(&message))
 }
 
 fn command_line(version: &'static str) -> clap::Command {
-    Arguments::command().version(version)
+    target::with_connection_option(Arguments::command().version(version))
 }
 
 /// One of Kafka's tools, if the name of the program or the first argument is one, and the tool's own arguments.
@@ -385,9 +396,13 @@ fn failed(message: &str) -> ExitCode {
 
 async fn run(
     command: Command,
+    clusters: Clusters,
     signal: Option<StopSignal>,
     version: &'static str,
 ) -> Result<ExitCode, String> {
+    if let Clusters::Announced(target) = &clusters {
+        target::announce(target).await;
+    }
     let done = match command {
         Command::Dev(dev) => return dev.run(signal).await,
         Command::Server { config, overrides } => {
@@ -405,6 +420,9 @@ async fn run(
             bytes,
         } => commands::demo::run(bootstrap, &pages, bytes).await,
         Command::Cluster { command } => return commands::cluster::run(command).await,
+        Command::Connection { command } => {
+            commands::connection::run(command).map_err(|failure| failure.stderr.unwrap_or_default())
+        }
         Command::Link { command } => commands::link::run(command).await,
         Command::Debug {
             command: DebugCommand::Bundle(arguments),
@@ -416,7 +434,12 @@ async fn run(
         Command::Migrate {
             command: MigrateCommand::Groups(options),
         } => {
-            let outcome = migrate_groups::run(&options).await;
+            let outcome = match &clusters {
+                Clusters::Migration { source, target } => {
+                    migrate_groups::run_between(&options, source, target).await
+                }
+                _ => migrate_groups::run(&options).await,
+            };
             outcome.map_err(|failure| failure.stderr.unwrap_or_default())
         }
         Command::Tools { command } => match command {

@@ -35,7 +35,12 @@ pub fn review(properties: &Properties, kind: ClientKind) -> Result<(), Failure> 
     let is_of_node = properties.get("process.roles").is_some();
     for (key, value) in properties.iter() {
         match verdict(key, value, kind, &protocol) {
-            Verdict::Warning(reason) if !is_of_node => warn(&format!("{key} {reason}")),
+            Verdict::Warning(reason) if !is_of_node => match crate::librdkafka::java_name(key) {
+                Some(java) if properties.get(java).is_none() => warn(&format!(
+                    "{key} {reason}: this name is librdkafka's, and Java's clients have {java}"
+                )),
+                _ => warn(&format!("{key} {reason}")),
+            },
             Verdict::Rejected => {
                 return Err(properties.error(key, &format!(
                     "{key}: the built-in tools do not support this value; remove it, or use Kafka's own tool"

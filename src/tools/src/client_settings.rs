@@ -27,13 +27,18 @@ pub fn options(
     let defaults = ClientOptions::default();
     let resolved = properties.resolved().map_err(Failure::stderr)?;
     let properties = &resolved;
-    review(properties, kind)?;
     let security = ClientSecurity::from_properties(&|key| match resolved.get(key) {
         None if key == JAAS_LOCATION => {
             location_in_java_options(&std::env::var("KAFKA_OPTS").ok()?)
         }
         value => value.map(str::to_owned),
     });
+    if security.is_err()
+        && let Some(explanation) = crate::librdkafka::explain(properties)
+    {
+        return Err(Failure::stderr(explanation));
+    }
+    review(properties, kind)?;
     Ok(ClientOptions {
         client_id: properties.get("client.id").unwrap_or(client_id).to_owned(),
         request_timeout: properties.millis("request.timeout.ms", defaults.request_timeout)?,

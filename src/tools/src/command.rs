@@ -36,7 +36,7 @@ pub fn parse<T: Parser>(tool: &'static str, arguments: Vec<OsString>) -> Result<
 
 /// A tool's options under its name and with its purpose. Options that tools share would otherwise name the purpose.
 pub fn described<T: Parser>(tool: &'static str) -> clap::Command {
-    T::command()
+    crate::connections::tool::with_connection_option(T::command())
         .name(tool)
         .bin_name(tool)
         .about(crate::purpose::purpose(tool))
@@ -48,11 +48,11 @@ pub fn described<T: Parser>(tool: &'static str) -> clap::Command {
 /// How a tool reaches the cluster.
 #[derive(Default, Clone, Debug, clap::Args)]
 pub struct Connect {
-    /// The brokers to ask first: HOST:PORT, several separated by commas. Without it, the environment's
-    /// STRANDLINE_BOOTSTRAP_SERVER.
+    /// The brokers to ask first: HOST:PORT, several separated by commas. Default: STRANDLINE_BOOTSTRAP_SERVER, or else
+    /// those of the connection.
     #[arg(long, value_name = "HOST:PORT")]
     pub bootstrap_server: Option<String>,
-    /// A properties file with client settings.
+    /// A properties file with client settings. Default: STRANDLINE_COMMAND_CONFIG, or else that of the connection.
     #[arg(long, value_name = "FILE")]
     pub command_config: Option<PathBuf>,
 }

@@ -20,7 +20,7 @@ use crate::time::{log_stamp, now_ms};
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
-    /// The brokers to ask first: HOST:PORT, several separated by commas. Without it, the environment's STRANDLINE_BOOTSTRAP_SERVER.
+    /// The brokers to ask first: HOST:PORT, several separated by commas. Default: STRANDLINE_BOOTSTRAP_SERVER, or else those of the connection.
     #[arg(long, value_name = "HOST:PORT", alias = "broker-list")]
     bootstrap_server: Option<String>,
     /// The topic to write to.

@@ -18,7 +18,7 @@ use crate::time::log_stamp;
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
-    /// The brokers to contact first: HOST:PORT, several separated by commas. Without it, the environment's STRANDLINE_BOOTSTRAP_SERVER.
+    /// The brokers to contact first: HOST:PORT, several separated by commas. Default: STRANDLINE_BOOTSTRAP_SERVER, or else those of the connection.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
     /// The topic to read.

@@ -20,7 +20,7 @@ const DETAILED_HEADER: &str = "time, threadId, data.consumed.in.MB, MB.sec, data
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
-    /// The brokers to ask first: HOST:PORT, several separated by commas. Without it, the environment's STRANDLINE_BOOTSTRAP_SERVER.
+    /// The brokers to ask first: HOST:PORT, several separated by commas. Default: STRANDLINE_BOOTSTRAP_SERVER, or else those of the connection.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
     /// The topic to read.

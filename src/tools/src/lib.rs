@@ -13,6 +13,8 @@ mod client_settings;
 mod cluster;
 mod command;
 pub mod configs;
+#[doc(hidden)]
+pub mod connections;
 mod console_consumer;
 mod console_producer;
 mod console_share_consumer;
@@ -30,6 +32,7 @@ mod group_options;
 mod groups;
 mod include_list;
 mod leader_election;
+mod librdkafka;
 mod log_dirs;
 mod metadata_quorum;
 pub mod migrate_groups;
@@ -138,8 +141,12 @@ pub fn command_of(tool: &'static str) -> clap::Command {
 
 /// Runs a tool to its end. `arguments` are those behind its name.
 #[inline(never)]
-pub fn run(tool: &'static str, arguments: Vec<OsString>) -> LocalBoxFuture<'static, ExitCode> {
+pub fn run(tool: &'static str, mut arguments: Vec<OsString>) -> LocalBoxFuture<'static, ExitCode> {
     Box::pin(async move {
+        let target = match connections::tool::prepare(tool, &mut arguments).await {
+            Ok(target) => target,
+            Err(failure) => return command::finish(Err(failure)),
+        };
         let outcome = match tool {
             "kafka-acls" => acls::run(tool, arguments).await,
             "kafka-broker-api-versions" => broker_api_versions::run(tool, arguments).await,
@@ -171,6 +178,9 @@ pub fn run(tool: &'static str, arguments: Vec<OsString>) -> LocalBoxFuture<'stat
             "kafka-streams-groups" => streams_groups::run(tool, arguments).await,
             _ => topics::run(tool, arguments).await,
         };
+        if let (Some(target), Err(failure)) = (&target, &outcome) {
+            connections::tool::explain(target, failure);
+        }
         command::finish(outcome)
     })
 }

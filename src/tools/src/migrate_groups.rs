@@ -1,16 +1,18 @@
 //! `strandline migrate groups`: offsets of groups from a Kafka cluster to the cluster that mirrors its topics.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use strandline_client::{
-    ClientError, ClientOptions, Cluster, Key, Mirrored, commit_offsets, committed,
-    mirrored_position,
+    ClientError, Cluster, Key, Mirrored, commit_offsets, committed, mirrored_position,
 };
 
-use crate::command::{Failure, Outcome, told};
+use crate::command::{Failure, Outcome, client_options, told};
+use crate::connections::Target;
+use crate::connections::tool::announce;
 use crate::consumer_groups::{all_groups, state_with_members};
 use crate::table::{line, width};
 
@@ -45,17 +47,39 @@ struct Translated {
     here: Result<i64, String>,
 }
 
-#[inline(never)]
 pub fn run(options: &MigrateGroups) -> BoxFuture<'_, Outcome> {
+    migrate(options, None, None)
+}
+
+/// As [`run`], with the client files of the clusters.
+#[doc(hidden)]
+pub async fn run_between(options: &MigrateGroups, source: &Target, target: &Target) -> Outcome {
+    if options.execute {
+        announce(target).await;
+    }
+    migrate(
+        options,
+        source.client_file.as_deref(),
+        target.client_file.as_deref(),
+    )
+    .await
+}
+
+fn cluster(address: &str, client_file: Option<&Path>) -> Result<Arc<Cluster>, Failure> {
+    let mut client = client_options(client_file, "strandline-migrate")?;
+    client.on_trouble = |_| {};
+    Ok(Cluster::new(address, client))
+}
+
+#[inline(never)]
+fn migrate<'a>(
+    options: &'a MigrateGroups,
+    source_file: Option<&'a Path>,
+    target_file: Option<&'a Path>,
+) -> BoxFuture<'a, Outcome> {
     Box::pin(async move {
-        let cluster = |address: &str| {
-            let client = ClientOptions {
-                client_id: "strandline-migrate".into(),
-                ..ClientOptions::default()
-            };
-            Cluster::new(address, client)
-        };
-        let (from, to) = (cluster(&options.from), cluster(&options.to));
+        let from = cluster(&options.from, source_file)?;
+        let to = cluster(&options.to, target_file)?;
         let groups = if options.group.is_empty() {
             let all = all_groups(&from).await?;
             all.into_iter().map(|g| g.group).collect()

@@ -83,7 +83,7 @@ mod tests {
             let mut named: BTreeSet<_> = rules(tool)
                 .flat_map(|rule| [rule.options, rule.needed].concat())
                 .collect();
-            named.extend(["bootstrap-server", "command-config"]);
+            named.extend(["bootstrap-server", "command-config", "connection"]);
             let command = command_of(tool);
             assert_eq!(
                 named,

@@ -49,6 +49,25 @@ impl Properties {
         Ok(properties)
     }
 
+    /// As [`Self::load`] without warnings, for a file that is loaded later. A pipe is an error: it can be read only once.
+    pub(crate) fn preview(path: &Path) -> Result<Self, Failure> {
+        if path.metadata().is_ok_and(|file| !file.is_file()) {
+            return Err(Failure::stderr(format!(
+                "{}: not a regular file",
+                path.display()
+            )));
+        }
+        let mut properties = Self::read(path, parse_settings)?;
+        for value in properties.values.values_mut() {
+            *value = value.trim().to_owned();
+        }
+        Ok(properties)
+    }
+
+    pub(crate) fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+
     /// Settings of a reader or a formatter, in which white space is a value.
     fn load_verbatim(path: &Path) -> Result<Self, Failure> {
         Self::read(path, parse_properties)

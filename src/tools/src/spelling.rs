@@ -1,5 +1,6 @@
 //! The spellings of options that Kafka's parsers accept, and the options of Kafka's tools that these reject.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 /// The tool, Kafka's spelling, and the option that it means.
@@ -76,6 +77,24 @@ fn long_options(command: &clap::Command) -> Vec<&str> {
     own.chain(inner).chain(["help", "version"]).collect()
 }
 
+/// `--c`, `--co` and `--con` keep the meaning that they have in Kafka's tool, which lacks `--connection`.
+fn kafkas_abbreviation<'a>(command: &'a clap::Command, word: &str) -> Option<&'a str> {
+    if word.is_empty() || !"con".starts_with(word) {
+        return None;
+    }
+    let commands = std::iter::once(command).chain(command.get_subcommands());
+    let meant = commands
+        .flat_map(clap::Command::get_arguments)
+        .filter_map(|argument| {
+            let long = argument.get_long().filter(|long| *long != "connection")?;
+            let aliases = argument.get_all_aliases().unwrap_or_default();
+            let mut names = aliases.into_iter().chain([long]);
+            names.any(|name| name.starts_with(word)).then_some(long)
+        });
+    let mut meant: BTreeSet<_> = meant.collect();
+    meant.pop_first().filter(|_| meant.is_empty())
+}
+
 pub fn respell(
     command: &clap::Command,
     mut arguments: Vec<OsString>,
@@ -94,6 +113,11 @@ pub fn respell(
         let rejected = REJECTED.iter().find(|(option, _)| *option == name);
         if let Some((_, _, option)) = synonym {
             *argument = format!("{option}{value}").into();
+        } else if name.starts_with('-')
+            && name != "-c"
+            && let Some(long) = kafkas_abbreviation(command, word)
+        {
+            *argument = format!("--{long}{value}").into();
         } else if !known.iter().any(|long| long.starts_with(word)) {
             if let Some((_, reason)) = rejected {
                 return Err(format!("{name} {reason}"));
@@ -113,6 +137,23 @@ mod tests {
 
     /// Each line has a tool, perhaps with a subcommand, and all its options in Kafka 4.3.1.
     const KAFKA: &str = include_str!("../data/kafka-options.tsv");
+
+    #[test]
+    fn connection_makes_no_abbreviation_ambiguous() {
+        for (tool, short, long) in [
+            ("kafka-topics", "--con=a=b", "--config=a=b"),
+            ("kafka-topics", "--co", "--co"),
+            ("kafka-topics", "con", "con"),
+            ("kafka-acls", "-con", "--consumer"),
+            ("kafka-log-dirs", "--c", "--command-config"),
+            ("kafka-cluster", "--co", "--command-config"),
+        ] {
+            assert_eq!(
+                respell(&command_of(tool), vec![short.into()]).unwrap(),
+                [long]
+            );
+        }
+    }
 
     #[test]
     fn every_option_of_kafkas_tools_exists_or_is_rejected_with_a_reason() {

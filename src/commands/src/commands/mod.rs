@@ -3,6 +3,7 @@
 pub mod authority;
 pub mod check;
 pub mod cluster;
+pub(crate) mod connection;
 pub mod debug_bundle;
 pub mod demo;
 pub mod dev;
@@ -36,7 +37,7 @@ use crate::service_manager;
 use crate::stop_signal::StopSignal;
 
 /// The properties of a file, with the environment and the overrides.
-fn load_properties(config: &Path, overrides: &[String]) -> Result<Properties, String> {
+pub(crate) fn load_properties(config: &Path, overrides: &[String]) -> Result<Properties, String> {
     let overrides = parse_overrides(overrides)?;
     Properties::load(Some(config), environment(), &overrides).map_err(|error| {
         let variables = environment().filter_map(|(name, _)| key_of_variable(&name));

@@ -9,7 +9,7 @@ pub struct TierClone {
     /// The topic whose records the new one gets.
     #[arg(long)]
     topic: String,
-    /// The name of the new topic. An undeleted topic keeps its name by default.
+    /// The name of the new topic. Default: the name that the deleted topic had.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
     /// Take the topic that had the name at this restore point.

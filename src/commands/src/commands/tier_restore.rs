@@ -78,6 +78,16 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
         return finish(arguments).await;
     };
     let settings = super::load(config, &arguments.overrides)?;
+    if !arguments.dry_run && !arguments.read_only && std::io::stderr().is_terminal() {
+        let store = settings.file().get("strandline.remote.store.url");
+        if let Some(url) = store.filter(|url| !url.is_empty()) {
+            eprintln!(
+                "This command changes the owner of {} (from {}).",
+                strandline_types::redact_url(&url),
+                config.display()
+            );
+        }
+    }
     let users = arguments
         .add_scram
         .iter()

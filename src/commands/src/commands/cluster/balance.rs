@@ -3,7 +3,7 @@
 use indicatif::HumanBytes;
 use strandline_broker::operations::{BalancePlan, Operations};
 
-use super::waiting::follow;
+use super::waiting::{START_PATIENCE, follow};
 use crate::commands::print;
 use crate::http_get::Pages;
 
@@ -35,6 +35,9 @@ pub async fn run(arguments: Balance) -> Result<(), String> {
         return print(&operations, json, |_| {
             println!("No balance is running any more.");
         });
+    }
+    if !arguments.dry_run && !arguments.no_wait {
+        pages.wait_until_available(START_PATIENCE).await;
     }
     let plan: BalancePlan = pages.call("GET", ROUTE, &[]).await?;
     if arguments.dry_run {

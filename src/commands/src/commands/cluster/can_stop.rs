@@ -36,6 +36,8 @@ pub struct CanStop {
 enum Failure {
     /// Another broker, or the same one later, may respond.
     Unavailable(String),
+    /// A broker has responded with 503, as it does while it opens its logs. Only the timeout ends this wait.
+    NotReady(String),
     Rejected(String),
 }
 
@@ -73,10 +75,18 @@ impl CanStop {
                     heard_at = Instant::now();
                     verdict.obstacles.join("; ")
                 }
+                Err(Failure::NotReady(error)) if !is_last => {
+                    heard_at = Instant::now();
+                    error
+                }
                 Err(Failure::Unavailable(error)) if !is_last && heard_at.elapsed() < PATIENCE => {
                     error
                 }
-                Err(Failure::Unavailable(error) | Failure::Rejected(error)) => return Err(error),
+                Err(
+                    Failure::Unavailable(error)
+                    | Failure::NotReady(error)
+                    | Failure::Rejected(error),
+                ) => return Err(error),
             };
             if reason != printed {
                 eprintln!("waiting: {reason}");
@@ -89,12 +99,17 @@ impl CanStop {
     /// Moves the addresses that do not respond to the end.
     async fn ask_any(&self, addresses: &mut [&str]) -> Result<StopVerdict, Failure> {
         let mut errors = Vec::new();
+        let mut failure: fn(String) -> Failure = Failure::Unavailable;
         for _ in 0..addresses.len() {
             match self
                 .ask(addresses.first().copied().unwrap_or_default())
                 .await
             {
                 Err(Failure::Unavailable(error)) => errors.push(error),
+                Err(Failure::NotReady(error)) => {
+                    failure = Failure::NotReady;
+                    errors.push(error);
+                }
                 result => return result,
             }
             addresses.rotate_left(1);
@@ -102,13 +117,18 @@ impl CanStop {
         if errors.is_empty() {
             return Err(Failure::Rejected("--http has no address".to_owned()));
         }
-        Err(Failure::Unavailable(errors.join("; ")))
+        Err(failure(errors.join("; ")))
     }
 
     async fn ask(&self, address: &str) -> Result<StopVerdict, Failure> {
         let path = format!("/cluster/can-stop?node={}&alone={}", self.id, self.alone);
         let response = self.pages.get(address, &path).await;
         let (status, body) = response.map_err(Failure::Unavailable)?;
+        let unavailable = if status == 503 {
+            Failure::NotReady
+        } else {
+            Failure::Unavailable
+        };
         let error = serde_json::from_str::<serde_json::Value>(&body).unwrap_or_default();
         match (
             status,
@@ -129,10 +149,9 @@ impl CanStop {
             (400..500, Some(reason)) => Err(Failure::Rejected(format!(
                 "{address}: {reason} (HTTP status {status})"
             ))),
-            (_, Some(reason)) => Err(Failure::Unavailable(format!("{address}: {reason}"))),
+            (_, Some(reason)) => Err(unavailable(format!("{address}: {reason}"))),
             _ => {
-                let body = body_of_success(address, &path, (status, body))
-                    .map_err(Failure::Unavailable)?;
+                let body = body_of_success(address, &path, (status, body)).map_err(unavailable)?;
                 serde_json::from_str(&body)
                     .map_err(|e| Failure::Rejected(format!("{address}{path}: {e}")))
             }

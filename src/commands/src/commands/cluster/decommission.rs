@@ -2,7 +2,7 @@
 
 use strandline_broker::operations::{DecommissionProgress, Operations};
 
-use super::waiting::follow;
+use super::waiting::{START_PATIENCE, follow};
 use crate::commands::print;
 use crate::http_get::Pages;
 
@@ -36,10 +36,14 @@ pub async fn run(arguments: Decommission) -> Result<(), String> {
         let before = pages.call("GET", "/cluster/operations", &[]).await?;
         own(&before).is_some_and(|progress| progress.finished)
     };
+    let waits = !arguments.no_wait && !arguments.cancel;
+    if waits {
+        pages.wait_until_available(START_PATIENCE).await;
+    }
     let mut operations = pages
         .call(method, "/cluster/decommission", &parameters)
         .await?;
-    if !arguments.no_wait && !arguments.cancel {
+    if waits {
         let progress =
             |operations: &Operations| own(operations).filter(|p| !p.finished).map(|p| line(&p));
         operations = follow(pages, operations, progress).await?;

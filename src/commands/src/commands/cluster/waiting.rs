@@ -12,6 +12,9 @@ const LINE_PAUSE: Duration = Duration::from_secs(2);
 /// The wait ends when no broker has responded for so long.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The longest wait for a broker that responds with 503 before the operation has begun.
+pub(super) const START_PATIENCE: Duration = Duration::from_secs(600);
+
 /// Prints each new `progress` to standard error, and returns the first state that has none.
 pub async fn follow(
     pages: &Pages,
@@ -41,9 +44,18 @@ pub async fn follow(
                 }
             }
             Err(error) if heard_at.elapsed() > PATIENCE => {
-                return Err(format!(
-                    "{error}; the cluster continues, and the same command shows its progress"
-                ));
+                // A broker may open its logs for longer than that.
+                if pages
+                    .unavailability(pages.live_address().await)
+                    .await
+                    .is_none()
+                {
+                    return Err(format!(
+                        "{error}; the cluster continues, and the same command shows its progress"
+                    ));
+                }
+                pages.wait_until_available(Duration::MAX).await;
+                heard_at = Instant::now();
             }
             Err(_) => address = addresses.next().unwrap_or(address),
         }

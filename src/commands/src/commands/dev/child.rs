@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 use futures::future::select_all;
 use rustix::process::{Pid, Signal, kill_process};
 use strandline_broker::Server;
+use strandline_tools::connections::{CLIENT_FILE_VARIABLE, CONNECTION_VARIABLE, NO_CONNECTION};
 use tokio::signal::unix::{self, SignalKind};
 
 /// Exit statuses as a shell has them.
@@ -59,6 +60,9 @@ pub(super) async fn run(
     for name in super::security::VARIABLES {
         command.env_remove(name);
     }
+    // The command must not reach a saved cluster, or send its credentials to this broker.
+    command.env(CONNECTION_VARIABLE, NO_CONNECTION);
+    command.env_remove(CLIENT_FILE_VARIABLE);
     let mut child = match command.args(arguments).envs(variables).spawn() {
         Ok(child) => child,
         Err(error) => {

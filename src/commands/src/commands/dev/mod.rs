@@ -54,7 +54,7 @@ pub struct Dev {
     /// A topic to create. Several are separated by commas, or repeat the option.
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = parse_topic)]
     topics: Vec<(String, Option<i32>)>,
-    /// Runs this command with BOOTSTRAP_SERVERS, STRANDLINE_BOOTSTRAP_SERVER and STRANDLINE_HTTP set, and exits with its status. --secure also sets
+    /// Runs this command with BOOTSTRAP_SERVERS, STRANDLINE_BOOTSTRAP_SERVER and STRANDLINE_HTTP set and without a saved connection, and exits with its status. --secure also sets
     /// CLIENT_PROPERTIES, SSL_CA_LOCATION, SASL_USERNAME and SASL_PASSWORD.
     #[arg(last = true)]
     command: Vec<OsString>,

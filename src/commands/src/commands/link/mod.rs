@@ -241,6 +241,7 @@ async fn create(arguments: Create) -> Result<(), String> {
 
 async fn promote(selection: &Selection, timeout: Duration) -> Result<Vec<LinkStatus>, String> {
     let began = Instant::now();
+    selection.output.pages.wait_until_available(timeout).await;
     let mut links = selection.act("promote").await?;
     let chosen: Vec<_> = selection
         .mirrors(&links)
