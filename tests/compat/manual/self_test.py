@@ -132,6 +132,10 @@ class Running(unittest.TestCase):
         with self.assertRaisesRegex(Failure, "wrong result"):
             self.run_page("    echo a\n", lambda page: page.check("echo")(lambda _, output: output == "b"))
 
+    def test_no_rule_allows_a_change_of_the_host(self):
+        with self.assertRaisesRegex(Failure, "would change the host"):
+            self.run_page("    false && sudo true\n", lambda page: page.expect("false", status=1))
+
     def test_an_output_that_nobody_compares_fails(self):
         with self.assertRaisesRegex(Failure, "does not call"):
             self.run_page("    cargo test\n\n```text\nok\n```\n", lambda page: page.elsewhere("cargo", ".ci/run"))

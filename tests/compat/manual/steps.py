@@ -12,6 +12,8 @@ from manual.terminal import wait_for
 
 # Commands that run without a rule. Any other command fails, so that a new one is neither forgotten nor run on the host by mistake.
 RUNNABLE = rf"((printf|seq|echo) [^|]*\| )?({TOOL})|(mkdir|mv|cp|chmod|cat|echo|printf|sed|grep|ls|for) "
+# No rule lets these run, because they act outside the page's directory.
+LEAVES_DIRECTORY = r"(^|[;&|] *|\bdo )(sudo|ssh|scp|systemctl) "
 CHANGES_SHELL = r"(cd|export|unset|umask) |[A-Z_]+=(\$\(.*\)|\S*)$"
 
 
@@ -55,6 +57,8 @@ class Step:
             elif re.match(CHANGES_SHELL, self.text):
                 terminal.change_shell(self.text)
                 self.reject_output("a change of the shell")
+            elif re.search(LEAVES_DIRECTORY, self.text, re.M):
+                raise Failure("this command would change the host or another machine; give it a stand-in")
             elif not re.match(RUNNABLE, self.text) and not self.values("expect"):
                 raise Failure("no rule says how to run this command: see tests/compat/manual/page.py")
             elif is_server or self.options.is_background:
