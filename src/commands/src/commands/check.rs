@@ -1,4 +1,5 @@
 //! `strandline check CONFIG`: every effective value with its source, and whether the bucket answers.
+//! On a terminal, a summary stands for the values.
 
 use std::path::Path;
 
@@ -14,11 +15,33 @@ use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::redact_setting;
 
 use super::joined_lines::{HIDDEN, JoinedLines};
+use super::tier_status::screen::{Detail, counted, grouped, some_of};
+
+/// The kinds of warning about single properties that a summary shows.
+const MAX_KINDS: usize = 6;
 
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
+    report(config, overrides, strict, Detail::of_stdout()).await
+}
+
+/// `check --all`
+pub(crate) async fn run_all(
+    config: &Path,
+    overrides: &[String],
+    strict: bool,
+) -> Result<(), String> {
+    report(config, overrides, strict, Detail::All).await
+}
+
+async fn report(
+    config: &Path,
+    overrides: &[String],
+    strict: bool,
+    detail: Detail,
+) -> Result<(), String> {
     let joined = JoinedLines::of_file(config);
-    let checked = check(config, overrides, &joined).await;
+    let checked = check(config, overrides, &joined, detail).await;
     let found = match checked.map_err(|error| joined.hide(&error))? {
         0 => None,
         1 => Some("1 warning".to_owned()),
@@ -33,12 +56,27 @@ pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<()
 }
 
 /// Returns the number of warnings.
-async fn check(config: &Path, overrides: &[String], joined: &JoinedLines) -> Result<usize, String> {
+async fn check(
+    config: &Path,
+    overrides: &[String],
+    joined: &JoinedLines,
+    detail: Detail,
+) -> Result<usize, String> {
     let properties = super::load_properties(config, overrides)?;
     let settings = super::resolve(&properties, config)?;
-    print_values(&properties, &settings, joined);
+    match detail {
+        Detail::All => print_values(&properties, &settings, joined),
+        Detail::Summary => println!(
+            "settings: {} set, the others at their defaults (--all lists them)",
+            properties.values.len()
+        ),
+    }
     println!("resources: {}", super::resources());
-    for line in check_start(&settings).map_err(|e| e.to_string())? {
+    let mut lines = check_start(&settings).map_err(|e| e.to_string())?;
+    if detail == Detail::Summary {
+        lines = with_directories_counted(lines);
+    }
+    for line in lines {
         println!("{}", joined.hide(&line));
     }
     PriceSheet::load(&settings.file()).map_err(|error| error.to_string())?;
@@ -46,7 +84,7 @@ async fn check(config: &Path, overrides: &[String], joined: &JoinedLines) -> Res
     if let Some(error) = security.iter().find(|warning| warning.is_error) {
         return Err(error.text.clone());
     }
-    let mut warnings = properties.warnings.clone();
+    let mut warnings = Vec::new();
     // A container may have all its settings in the environment.
     if properties.values.is_empty() {
         warnings.push(format!("{} has no properties", config.display()));
@@ -84,10 +122,62 @@ async fn check(config: &Path, overrides: &[String], joined: &JoinedLines) -> Res
     // At the end, where they are seen: there are hundreds of values.
     warnings.extend(settings.address_warning());
     warnings.extend(security.into_iter().map(|warning| warning.text));
-    for warning in &warnings {
+    let of_properties = match detail {
+        Detail::All => properties.warnings.clone(),
+        Detail::Summary => grouped_by_reason(&properties.warnings),
+    };
+    for warning in of_properties.iter().chain(&warnings) {
         println!("warning: {}", joined.hide(warning));
     }
-    Ok(warnings.len())
+    Ok(properties.warnings.len() + warnings.len())
+}
+
+/// One line in place of those of several log directories.
+fn with_directories_counted(lines: Vec<String>) -> Vec<String> {
+    let (mut directories, others): (Vec<_>, Vec<_>) = lines
+        .into_iter()
+        .partition(|line| line.starts_with("log directory: "));
+    let count = directories.len();
+    if count > 1 {
+        directories = vec![format!("log directories: all {count} can be written")];
+    }
+    [directories, others].concat()
+}
+
+/// One line for the properties that have the same warning. A rare warning is likelier to be a
+/// mistake than a common one, so it comes first.
+fn grouped_by_reason(warnings: &[String]) -> Vec<String> {
+    let parts = warnings
+        .iter()
+        .map(|warning| match warning.split_once(": ") {
+            Some((key, reason)) => (Some(key), reason),
+            None => (None, warning.as_str()),
+        });
+    let mut groups = grouped(parts, |(_, reason)| (*reason).to_owned());
+    // Kafka's files have many settings without effect, and those do no harm.
+    groups.sort_by_key(|group| {
+        let is_harmless = group
+            .iter()
+            .any(|(_, reason)| reason.starts_with("has no effect"));
+        (is_harmless, group.len())
+    });
+    let shown = groups.iter().take(MAX_KINDS).filter_map(|group| {
+        let (key, reason) = group.first()?;
+        let keys = group
+            .iter()
+            .map(|(key, _)| key.unwrap_or_default().to_owned());
+        Some(match key {
+            Some(_) => format!("{}: {reason}", some_of(keys)),
+            None => (*reason).to_owned(),
+        })
+    });
+    let mut lines: Vec<_> = shown.collect();
+    let hidden: usize = groups.iter().skip(MAX_KINDS).map(Vec::len).sum();
+    if hidden > 0 {
+        let hidden = counted(hidden, "more warning");
+        lines.push(format!("and {hidden} about properties (--all lists them)"));
+    }
+    lines
 }
 
 /// Reports the owner of the prefix, and whether the log directories belong to the same cluster.

@@ -1,13 +1,21 @@
 //! `strandline tier status`: the tiered partitions of the whole cluster.
 
+pub(crate) mod screen;
+mod summary;
+
 use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
 use strandline_broker::operations::{ClusterTierStatus, ScrubCoverage};
 
+use self::screen::Detail;
+use self::summary::summary;
 use crate::http_get::Pages;
 use crate::http_get::body_of_success;
+
+/// On a terminal, `--topic` shows the table of a topic that has at most this many partitions.
+const SCREEN_PARTITIONS: usize = 12;
 
 /// `None` if the broker's release knows only its own replicas.
 pub(super) async fn of_cluster(
@@ -23,6 +31,20 @@ pub(super) async fn of_cluster(
 }
 
 pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), String> {
+    report(pages, topic, json, Detail::of_stdout()).await
+}
+
+/// `tier status --all`
+pub(crate) async fn run_all(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), String> {
+    report(pages, topic, json, Detail::All).await
+}
+
+async fn report(
+    pages: &Pages,
+    topic: Option<&str>,
+    json: bool,
+    detail: Detail,
+) -> Result<(), String> {
     let mut status = ClusterTierStatus::default();
     if let Some(whole) = of_cluster(pages, pages.live_address().await).await? {
         status = whole;
@@ -37,6 +59,12 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
     status
         .unreported
         .retain(|name, _| topic.is_none_or(|topic| name == topic));
+    status.partitions = merged(status.partitions, topic);
+    let is_short = topic.is_some() && status.partitions.len() <= SCREEN_PARTITIONS;
+    if detail == Detail::Summary && !json && !is_short {
+        println!("{}", summary(&status, now_ms()).join("\n"));
+        return Ok(());
+    }
     status
         .warnings
         .extend(status.unreported.iter().map(|(name, partitions)| {
@@ -48,7 +76,7 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
         .warnings
         .iter()
         .for_each(|warning| eprintln!("warning: {warning}"));
-    let partitions = merged(status.partitions, topic);
+    let partitions = status.partitions;
     if let (true, Some(topic)) = (partitions.is_empty(), topic) {
         return Err(format!(
             "--topic {topic}: no broker reports a partition of a tiered topic of that name (remote.storage.enable=true makes a topic tiered)"
@@ -70,10 +98,8 @@ pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), S
     Ok(())
 }
 
-/// The progress and the schedule of the background checks.
-fn coverage(scrub: &ScrubCoverage, now_ms: i64) -> String {
-    let seconds = |seconds: f64| duration((seconds * 1000.0) as i64);
-    let schedule = &scrub.schedule;
+/// The progress of the background scrub.
+fn scrub_progress(scrub: &ScrubCoverage, now_ms: i64) -> String {
     let last = match scrub.finished_ms {
         Some(at) => format!(
             "the last pass ended {} ago",
@@ -84,14 +110,24 @@ fn coverage(scrub: &ScrubCoverage, now_ms: i64) -> String {
     let read = scrub
         .read_segments
         .map(|read| format!("; this pass has read {read} of {} segments", scrub.segments));
+    format!(
+        "scrub: {last}{}; {} fault(s)",
+        read.unwrap_or_default(),
+        scrub.faults
+    )
+}
+
+/// The progress and the schedule of the background checks.
+fn coverage(scrub: &ScrubCoverage, now_ms: i64) -> String {
+    let seconds = |seconds: f64| duration((seconds * 1000.0) as i64);
+    let schedule = &scrub.schedule;
     let reads = match schedule.pass_seconds {
         Some(pass) => format!("a pass takes {}", seconds(pass)),
         None => "the background scrub is disabled".to_owned(),
     };
     format!(
-        "scrub: {last}{}; {} fault(s)\nscrub: within ${:.2} a month, sizes are checked every {}, and {reads}",
-        read.unwrap_or_default(),
-        scrub.faults,
+        "{}\nscrub: within ${:.2} a month, sizes are checked every {}, and {reads}",
+        scrub_progress(scrub, now_ms),
         schedule.budget_dollars_per_month,
         seconds(schedule.listing_seconds),
     )
@@ -158,16 +194,17 @@ fn table(partitions: &[PartitionTierStatus], now_ms: i64) -> String {
         text.push('\n');
         let partition = number.checked_sub(1).and_then(|n| partitions.get(n));
         if let Some((p, error)) = partition.and_then(|p| Some((p, p.last_error.as_ref()?))) {
-            let next = p
-                .next_try_ms
-                .map(|at| duration(at.saturating_sub(now_ms).max(0)));
-            let next = next
-                .map(|d| format!(" (next try in {d})"))
-                .unwrap_or_default();
-            text.push_str(&format!("    {error}{next}\n"));
+            text.push_str(&format!("    {error}{}\n", next_try(p, now_ms)));
         }
     }
     text
+}
+
+fn next_try(partition: &PartitionTierStatus, now_ms: i64) -> String {
+    partition.next_try_ms.map_or_else(String::new, |at| {
+        let wait = duration(at.saturating_sub(now_ms).max(0));
+        format!(" (next try in {wait})")
+    })
 }
 
 /// The lines of a table: the first column at the left, and the others at the right.
@@ -213,7 +250,12 @@ pub(super) fn duration(ms: i64) -> String {
 mod tests {
     use super::*;
 
-    fn status(topic: &str, partition: i32, leads: bool, lag_ms: i64) -> PartitionTierStatus {
+    pub(super) fn status(
+        topic: &str,
+        partition: i32,
+        leads: bool,
+        lag_ms: i64,
+    ) -> PartitionTierStatus {
         let told = serde_json::json!({
             "topic": topic,
             "partition": partition,
