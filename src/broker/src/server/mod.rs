@@ -5,6 +5,7 @@
 
 mod broker;
 pub(crate) mod founding;
+mod kafka_leftovers;
 mod metadata_migration;
 mod metadata_place;
 mod metadata_publisher;

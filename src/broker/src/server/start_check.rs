@@ -18,6 +18,7 @@ use crate::console::Registry;
 use crate::network::BindError;
 use crate::network::endpoints::{bind_blocking, bind_http};
 use crate::server::founding::{Founding, first_records, founding};
+use crate::server::kafka_leftovers::check_kafka_leftovers;
 use crate::server::start_error::StartError;
 use strandline_remote::restore::check_no_restore;
 use strandline_remote::{OpenTierError, cluster_of};
@@ -31,6 +32,7 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     pub fn new(settings: &Settings) -> Result<Self, StartError> {
+        check_kafka_leftovers(settings)?;
         let file = settings.file();
         let plan = SecurityPlan::build(settings, &file)?;
         let guard = Arc::new(ControllerGuard::new(settings, &first_records(settings))?);
@@ -53,6 +55,8 @@ impl Prepared {
 /// Fails if a start would fail on this machine, apart from the object store and the other nodes.
 /// Returns what it has found, as lines for people. Safe while the node runs.
 pub fn check_start(settings: &Settings) -> Result<Vec<String>, StartError> {
+    // First, because the next step writes a file into each directory.
+    check_kafka_leftovers(settings)?;
     let mut lines = check_directories(settings)?;
     Prepared::new(settings)?;
     // Another process, such as a second check, may take a port between the two binds of one attempt.

@@ -1,5 +1,8 @@
 //! `strandline check` refuses what a start would refuse.
 
+mod kafka_files;
+pub mod terminal;
+
 use std::path::Path;
 use std::process::Command;
 

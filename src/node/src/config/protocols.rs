@@ -71,11 +71,16 @@ pub(super) fn listener_protocols(
         let protocol = declared(&name).unwrap_or_default();
         found.insert(name, protocol);
     }
-    for Endpoint { name, .. } in all_listeners(config)? {
+    for Endpoint { name, port, .. } in all_listeners(config)? {
         if has_names && found.contains_key(&name) {
             continue;
         }
         let reason = || {
+            if !has_names && (name == DEFAULT_CONTROLLER || is_voter_port(config, port)) {
+                const NAMES: &str = "controller.listener.names";
+                let reason = format!("must name the controllers' listener; set {NAMES}={name}");
+                return invalid(NAMES, reason);
+            }
             invalid(
                 KEY,
                 format!("No security protocol defined for listener {name}"),
@@ -85,6 +90,14 @@ pub(super) fn listener_protocols(
         found.insert(name, protocol);
     }
     Ok(found)
+}
+
+fn is_voter_port(config: &BrokerConfig, port: u16) -> bool {
+    let voters = config.get("controller.quorum.voters").unwrap_or_default();
+    let suffix = format!(":{port}");
+    voters
+        .split(',')
+        .any(|voter| voter.trim().ends_with(&suffix))
 }
 
 /// The listener by which brokers reach each other: named, or the one with the protocol that is named, or the first.
