@@ -105,6 +105,7 @@ impl Broker {
         components.socket_server.open(listeners).await;
         let reconfigurer = components.reconfigurer.clone();
         reconfigurer.apply().await;
+        pages.note_users_known();
         tasks.spawn("listeners", |stop| {
             reconfigurer.run(channels.reconfigurations, stop)
         });

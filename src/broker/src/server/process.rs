@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use strandline_log::LogDir;
@@ -227,6 +228,8 @@ impl Start<'_> {
             });
         }
         let Some(log_dirs) = log_dirs else {
+            let loading = await_users(quorum.clone(), self.pages.clone());
+            self.tasks.spawn_until_stop("users", loading);
             let noting = note_cluster_id(quorum.clone(), metadata_directory, settings.node_id);
             self.tasks.spawn_until_stop("cluster-id", noting);
             let watching = watch_metadata_disk(quorum.clone(), file);
@@ -249,6 +252,23 @@ impl Start<'_> {
         }
         Ok(Some((quorum, Some(broker), metadata_dir)))
     }
+}
+
+/// Tells the pages of a controller that is no broker when its metadata has the users and ACLs.
+async fn await_users(quorum: Arc<Quorum>, pages: Arc<Pages>) {
+    const CONFIRMATION: Duration = Duration::from_secs(10);
+    // The first users are committed together with the cluster id.
+    let mut images = quorum.subscribe();
+    if images
+        .wait_for(|image| image.cluster_id.is_some())
+        .await
+        .is_err()
+    {
+        return;
+    }
+    // A leader of an older release confirms no image.
+    while quorum.current_image(CONFIRMATION).await.is_none() && !quorum.has_active_leader() {}
+    pages.note_users_known();
 }
 
 fn open_log_dirs(settings: &Settings, file: &BrokerConfig) -> Result<UntouchedLogDirs, StartError> {

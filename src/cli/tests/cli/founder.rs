@@ -1,5 +1,7 @@
 //! The founder of a dynamic quorum loses its disk and comes back, as `docs/RUNBOOKS.md` describes.
 
+mod starting;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;

@@ -1,6 +1,7 @@
 //! The keys of whoever signs the tokens of a listener (OAUTHBEARER): read before the first client comes, then by the clock, and when
 //! a token names a key that is not there.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -28,12 +29,19 @@ enum KeySetError {
 #[derive(Default)]
 pub struct KnownKeys {
     keys: ArcSwap<TokenKeys>,
+    are_read: AtomicBool,
     missed: Notify,
 }
 
 impl KnownKeys {
     pub fn get(&self) -> arc_swap::Guard<std::sync::Arc<TokenKeys>> {
         self.keys.load()
+    }
+
+    /// Whether the keys were ever read. Until then no token can be checked.
+    #[doc(hidden)]
+    pub fn are_read(&self) -> bool {
+        self.are_read.load(Ordering::Acquire)
     }
 
     /// A token names a key that is not there.
@@ -50,6 +58,7 @@ impl KnownKeys {
             .map_err(KeySetError::Unavailable)?;
         let keys = TokenKeys::parse(&set).map_err(KeySetError::Malformed)?;
         self.keys.store(keys.into());
+        self.are_read.store(true, Ordering::Release);
         Ok(())
     }
 }

@@ -19,9 +19,10 @@ use strandline_types::acl::AclOperation;
 use strandline_wire::ApiKey;
 
 use super::admission::{Admission, is_local};
+use super::authentication::{given_login, missing_keys};
 use super::listener::Caller;
 use super::origin::{is_cross_origin, may_be_rebound};
-use super::{Pages, broker_only, not_yet};
+use super::{Pages, broker_only, not_ready, not_yet};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Policy {
@@ -116,6 +117,13 @@ fn unauthorized(reason: &str) -> Box<Response> {
     Box::new((headers, refused(StatusCode::UNAUTHORIZED, reason)).into_response())
 }
 
+/// In place of a denial that may be wrong. The client retries after 503, but not after 401 or 403.
+#[expect(clippy::unnecessary_box_returns, reason = "an error of the guard")]
+fn undecided(reason: String) -> Box<Response> {
+    let closing = [(header::CONNECTION, "close")];
+    Box::new((closing, not_ready(&[reason])).into_response())
+}
+
 impl AccessControl {
     /// The configuration as it is now.
     pub fn config(&self) -> Arc<BrokerConfig> {
@@ -175,6 +183,9 @@ impl AccessControl {
         operation: AclOperation,
         peer: &mut Peer,
     ) -> Result<(), Box<Response>> {
+        // Before the users and ACLs are read, so that a start that ends meanwhile causes no denial.
+        let starting = (!self.pages.knows_users())
+            .then(|| "the process is starting: it has not loaded all users and ACLs".to_owned());
         peer.principal = self.connected_as(caller)?;
         let config = self.config();
         let has_sasl = self.pages.security.protocol.has_sasl();
@@ -201,7 +212,16 @@ impl AccessControl {
         if changes || !is_admitted {
             let listeners = self.login_listeners(caller, headers);
             let has_tried = headers.contains_key(header::AUTHORIZATION) && !listeners.is_empty();
-            match self.login(caller, headers, listeners).await {
+            let doubt = given_login(headers).and_then(|login| {
+                starting
+                    .clone()
+                    .or_else(|| missing_keys(&login, &listeners))
+            });
+            let user = self.login(caller, headers, listeners).await;
+            if let Some(reason) = doubt.filter(|_| user.is_none() && !is_admitted) {
+                return Err(undecided(reason));
+            }
+            match user {
                 Some(user) if !is_admitted || self.allows(&user, &peer.host, operation) => {
                     peer.principal = user;
                 }
@@ -218,7 +238,12 @@ impl AccessControl {
                 _ => {}
             }
         }
-        self.require(peer, operation)
+        match starting {
+            Some(reason) if !self.allows(&peer.principal, &peer.host, operation) => {
+                Err(undecided(reason))
+            }
+            _ => self.require(peer, operation),
+        }
     }
 
     fn login_listeners(&self, caller: &Caller, headers: &HeaderMap) -> Vec<Arc<ListenerSecurity>> {

@@ -32,6 +32,23 @@ fn parse(authorization: &str) -> Option<Login> {
     })
 }
 
+/// The reason why a token that is rejected now may be valid.
+pub(super) fn missing_keys(login: &Login, listeners: &[Arc<ListenerSecurity>]) -> Option<String> {
+    let listener = listeners
+        .iter()
+        .find(|listener| listener.sasl().tokens.is_some() && !listener.keys.are_read())
+        .filter(|_| matches!(login, Login::Token { .. }))?;
+    Some(format!(
+        "tokens cannot be checked yet: the keys of sasl.oauthbearer.jwks.endpoint.url have not been read (listener {})",
+        listener.name
+    ))
+}
+
+/// The credentials in the header `Authorization`.
+pub(super) fn given_login(headers: &HeaderMap) -> Option<Login> {
+    parse(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
+}
+
 impl AccessControl {
     /// The user of one of these listeners that the request proves to be.
     pub async fn login(
@@ -40,15 +57,21 @@ impl AccessControl {
         headers: &HeaderMap,
         listeners: Vec<Arc<ListenerSecurity>>,
     ) -> Option<Principal> {
-        let given = headers
-            .get(header::AUTHORIZATION)
-            .filter(|_| !listeners.is_empty())?;
-        let login = given.to_str().ok().and_then(parse);
+        if !headers.contains_key(header::AUTHORIZATION) || listeners.is_empty() {
+            return None;
+        }
+        let login = given_login(headers);
+        let doubt = if self.pages.knows_users() {
+            ""
+        } else {
+            " (the process is starting, and does not know all users yet)"
+        };
         let image = self.pages.quorum.get()?.image();
         let check = move || {
             let login =
                 login.ok_or("the header Authorization is neither of Basic nor of Bearer")?;
-            Ok(authenticate(&login, &listeners, &image.security)?.principal)
+            let session = authenticate(&login, &listeners, &image.security);
+            Ok(session.map_err(|reason| reason + doubt)?.principal)
         };
         self.authenticate(caller, check).await
     }

@@ -58,6 +58,8 @@ pub struct Pages {
     pub(crate) security: Arc<ListenerSecurity>,
     /// Whether `security` has the dynamic settings.
     is_settled: AtomicBool,
+    /// Whether the process knows all users and ACLs. Until then, a denial may be wrong.
+    knows_users: AtomicBool,
     quorum: OnceLock<Arc<Quorum>>,
     broker: OnceLock<Observed>,
     node_id: i32,
@@ -76,6 +78,7 @@ impl Pages {
             is_settled: AtomicBool::new(
                 !settings.roles.broker || security.protocol == SecurityProtocol::Plaintext,
             ),
+            knows_users: AtomicBool::new(false),
             security,
             quorum: OnceLock::new(),
             broker: OnceLock::new(),
@@ -89,6 +92,15 @@ impl Pages {
     pub fn settle(&self, config: &BrokerConfig) {
         self.security.follow(config);
         self.is_settled.store(true, Ordering::Release);
+    }
+
+    /// Call this when the metadata is up to date, and a broker has opened its Kafka listeners.
+    pub(crate) fn note_users_known(&self) {
+        self.knows_users.store(true, Ordering::Release);
+    }
+
+    fn knows_users(&self) -> bool {
+        self.knows_users.load(Ordering::Acquire)
     }
 
     pub fn show_quorum(&self, quorum: Arc<Quorum>) {

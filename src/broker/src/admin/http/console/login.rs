@@ -17,6 +17,7 @@ use strandline_security::sasl::{Credentials, Mechanism, check_password};
 use super::sessions::ConsoleSession;
 use super::{Visit, parse, read_body};
 use crate::admin::http::access::refused;
+use crate::admin::http::authentication::missing_keys;
 use crate::admin::http::origin::host;
 use crate::console::ConsoleError;
 
@@ -36,9 +37,13 @@ impl Visit<'_> {
         let broker = self.handler.services();
         let listeners = self.admission.login_listeners.clone();
         let image = broker.node.quorum.image();
+        let doubt = missing_keys(&login, &listeners);
         let check = move || authenticate(&login, &listeners, &image.security);
         let Some(session) = self.state.control.authenticate(self.caller, check).await else {
-            return Ok(refused(StatusCode::UNAUTHORIZED, "authentication failed"));
+            return Ok(match doubt {
+                Some(reason) => refused(StatusCode::SERVICE_UNAVAILABLE, reason),
+                None => refused(StatusCode::UNAUTHORIZED, "authentication failed"),
+            });
         };
         let fields = json!({"decision": "allowed", "mechanism": session.mechanism.name()});
         let peer = self.peer(session.principal.clone());
