@@ -76,7 +76,8 @@ function deleteTopic(topic, signal) {
       saved_at_ms === null
         ? warnings(["No complete restore point has this topic's records, so do not count on an undelete."])
         : note(
-            `An undelete brings back the records until ${dateTime(saved_at_ms)}, while that restore point is kept. Later records are lost.`,
+            `An undelete brings back the records until ${dateTime(saved_at_ms)}, while that restore point is kept. ` +
+              "From strandline.version 4 on, it brings back the later records too, if the next restore point saves them within an hour and no disk is full.",
           ),
   });
   const body = [

@@ -20,6 +20,7 @@ the environment (`KAFKA_LOG_DIRS` is `log.dirs`), the properties file, the defau
 key and ignored, unless it resembles a key that [restricts access](SECURITY.md).
 
 *At run time* says whether a setting can change without a restart: for **all** brokers or a single one, or only for **one** broker at a time.
+A setting marked **start only** is read at the start, from the file, the environment or `--override`. A value that `kafka-configs` sets is shown, but never used.
 ";
 
 const FURTHER_STORES: &str = "
@@ -111,7 +112,7 @@ fn table<'a>(
 
 fn at_run_time(def: &ConfigDef) -> &'static str {
     match def.dynamic {
-        _ if reason_without_dynamic_effect(&def.name).is_some() => "reported, no effect",
+        _ if reason_without_dynamic_effect(&def.name).is_some() => "start only",
         DynamicMode::ClusterWide => "all",
         DynamicMode::PerBroker => "one",
         DynamicMode::ReadOnly => "",
