@@ -1,18 +1,24 @@
 //! `kafka-delete-records`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 use serde::Deserialize;
-use strandline_client::{ClientError, check};
+use strandline_client::{ClientError, Cluster, check};
 use strandline_wire::{ErrorCode, StrBytes};
 
 use crate::command::{Connect, Failure, Outcome, parse, partition_name, read_json};
+
+/// A broker may learn of a topic shortly after its creation, so a missing one is looked up twice.
+const SECOND_LOOK: Duration = Duration::from_secs(1);
+/// The deletions wait for a broker that is down, so the lookup need not.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
@@ -59,7 +65,16 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let cluster = options.connect.cluster("adminclient-1")?;
     println!("Executing records delete operation");
     let mut results: BTreeMap<(String, i32), Result<i64, ClientError>> = BTreeMap::new();
+    let mut missing = missing_partitions(&cluster, &offsets).await;
+    if !missing.is_empty() {
+        tokio::time::sleep(SECOND_LOOK).await;
+        missing = missing_partitions(&cluster, &offsets).await;
+    }
     for (key, offset) in offsets {
+        if let Some(error) = missing.remove(&key) {
+            results.insert(key, Err(error));
+            continue;
+        }
         let deleting = || async {
             let metadata = cluster.metadata(Some(std::slice::from_ref(&key.0))).await?;
             let topic = metadata.topics.first();
@@ -104,4 +119,42 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// The partitions that do not exist. Their error is retriable, so a deletion would wait for each.
+/// If the metadata cannot be read, the deletions report that.
+async fn missing_partitions(
+    cluster: &Cluster,
+    offsets: &BTreeMap<(String, i32), i64>,
+) -> BTreeMap<(String, i32), ClientError> {
+    let names: BTreeSet<String> = offsets.keys().map(|(topic, _)| topic.clone()).collect();
+    let names: Vec<String> = names.into_iter().collect();
+    let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, cluster.metadata(Some(&names)));
+    let Ok(Ok(metadata)) = lookup.await else {
+        return BTreeMap::new();
+    };
+    let topics = metadata.topics.iter();
+    let topics: BTreeMap<&str, _> = topics
+        .filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic)))
+        .collect();
+    let code = ErrorCode::UnknownTopicOrPartition;
+    let missing = offsets.keys().filter_map(|key| {
+        let (name, index) = key;
+        let topic = topics.get(name.as_str())?;
+        let mut partitions = topic.partitions.iter();
+        let message = if topic.error_code == code.code() {
+            format!("The topic {name} does not exist.")
+        } else if topic.error_code == 0 && !partitions.any(|p| p.partition_index == *index) {
+            format!("The topic {name} has no partition {index}.")
+        } else {
+            return None;
+        };
+        let error = ClientError::Broker {
+            what: name.clone(),
+            code,
+            message: Some(message),
+        };
+        Some((key.clone(), error))
+    });
+    missing.collect()
 }

@@ -54,7 +54,7 @@ pub(super) fn read_plan(path: &Path) -> Result<Vec<PlannedPartition>, Failure> {
         }
         None => &given,
     };
-    parse_plan(json).map_err(error)
+    parse_plan(json).map_err(|reason| error(format!("{reason} ({})", path.display())))
 }
 
 pub(super) fn parse_plan(json: &str) -> Result<Vec<PlannedPartition>, String> {
