@@ -61,6 +61,8 @@ pub mod links {
 }
 
 pub use admin::{MemberRelease, UpgradeStatus};
+#[doc(hidden)]
+pub use console::is_worth_advice;
 pub use released::{api, check_founding};
 pub use server::{Server, StartError, check_start};
 pub use strandline_node::security::{SecurityWarning, check_security, security_warnings};

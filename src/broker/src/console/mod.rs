@@ -15,6 +15,7 @@ mod offsets;
 mod page;
 mod produce;
 mod registry;
+mod savings;
 mod search;
 mod security;
 mod settings;
@@ -26,6 +27,8 @@ mod warnings;
 pub(crate) use client::UserClient;
 pub(crate) use error::ConsoleError;
 pub(crate) use registry::{Registry, SchemaCache};
+#[doc(hidden)]
+pub use savings::is_worth_advice;
 
 /// The parameters of an operation that has none.
 #[derive(serde::Deserialize)]

@@ -13,7 +13,7 @@ use strandline_types::is_internal_topic;
 
 use super::denials::NO_TIERED_STORAGE;
 use super::page::{name_filter, page_of};
-use super::{ConsoleError, NoParameters, Reply, UserClient};
+use super::{ConsoleError, NoParameters, Reply, UserClient, is_worth_advice};
 use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError};
 
 #[derive(Default, Deserialize)]
@@ -98,6 +98,7 @@ impl UserClient {
                 report.failed_put_requests
             ));
         }
+        report.savings.retain(is_worth_advice);
         let paging;
         (report.topics, paging) = page_of(std::mem::take(&mut report.topics), query.page);
         Ok(json!({

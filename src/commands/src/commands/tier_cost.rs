@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use indicatif::DecimalBytes;
+use strandline_broker::is_worth_advice;
 use strandline_tiering::cost::{CostReport, MeasuredUsage, TopicCost, WhatIf};
 
 use super::tier_status::{aligned, duration};
@@ -105,6 +106,8 @@ fn print_report(report: &CostReport) {
         .relay_notes
         .iter()
         .for_each(|note| println!("warning: {note}"));
+    let savings = report.savings.iter().filter(|one| is_worth_advice(one));
+    let savings: Vec<_> = savings.collect();
     if !report.what_if.is_empty() {
         let total = |amount: fn(&TopicCost) -> f64| {
             dollars(report.other_dollars_per_month + report.topics.iter().map(amount).sum::<f64>())
@@ -116,9 +119,9 @@ fn print_report(report: &CostReport) {
             total(|topic| topic.projected_dollars_per_month),
             total(|topic| topic.current_projected_dollars_per_month)
         );
-    } else if !report.savings.is_empty() {
+    } else if !savings.is_empty() {
         println!("\nThe largest projected savings, each on its own:");
-        for saving in &report.savings {
+        for saving in savings {
             println!(
                 "  ${} on {}: {}\n    {}",
                 dollars(saving.dollars_per_month),
