@@ -1,5 +1,8 @@
 //! `strandline dev` as a developer meets it: the binary of this build.
 
+mod demo;
+mod json_files;
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;

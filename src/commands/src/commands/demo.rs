@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use strandline_client::{
@@ -15,25 +15,103 @@ use strandline_client::{
 use strandline_tools::client_options;
 use strandline_types::sync::Mutex;
 use strandline_wire::batch::RecordToWrite;
-use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST};
+use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED};
 
+use super::tier_status::screen::{Detail, counted};
+use super::tier_status::{duration, of_cluster};
 use crate::http_get::Pages;
 
 const PARTITIONS: i32 = 3;
 /// Records that follow each other into one partition.
 const RECORDS_IN_A_ROW: u64 = 500;
 /// Small segments, so that a small demonstration has some.
-const SEGMENT_BYTES: &str = "1048576";
+const SEGMENT_BYTES: u64 = 1 << 20;
+/// Only a full segment is uploaded. With this size, at least one partition fills a segment.
+const MIN_BYTES: u64 = PARTITIONS as u64 * SEGMENT_BYTES;
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn run(bootstrap: Option<String>, pages: &Pages, bytes: u64) -> Result<(), String> {
+    if bytes < MIN_BYTES {
+        return Err(format!(
+            "--bytes: the demo needs at least {}MiB, because only full segments are uploaded",
+            MIN_BYTES >> 20
+        ));
+    }
     let bootstrap = bootstrap.or_else(|| std::env::var(strandline_tools::BOOTSTRAP_VARIABLE).ok());
     let bootstrap = bootstrap.as_deref().unwrap_or("127.0.0.1:9092");
     let options = client_options(pages.command_config.as_deref(), "strandline-demo");
     let options = options.map_err(|failure| failure.stderr.unwrap_or_default())?;
-    demo(bootstrap, pages, bytes, options)
-        .await
-        .map_err(|e| e.to_string())
+    let done = demo(bootstrap, bytes, options).await;
+    let done = done.map_err(|e| e.to_string())?;
+    let stored = stored_size(pages, &done.topic).await;
+    for line in done.lines(stored.as_deref(), Detail::of_stdout()) {
+        println!("{line}");
+    }
+    done.verdict().map(|verdict| println!("{verdict}"))
+}
+
+/// The way that the records of a demonstration have taken.
+struct RoundTrip {
+    topic: String,
+    written: BTreeMap<i32, Digest>,
+    uploaded_records: i64,
+    /// The records that had left the local disk before the first was read.
+    removed_records: i64,
+    read: BTreeMap<i32, Digest>,
+}
+
+impl RoundTrip {
+    /// `stored` describes the remote segments.
+    fn lines(&self, stored: Option<&str>, detail: Detail) -> Vec<String> {
+        let topic = &self.topic;
+        let mut lines = Vec::new();
+        for (partition, digest) in &self.written {
+            let back = self.read.get(partition).copied().unwrap_or_default();
+            let verdict = match detail {
+                _ if back != *digest => "DIFFERENT",
+                Detail::All => "equal",
+                Detail::Summary => continue,
+            };
+            lines.push(format!(
+                "{topic}-{partition}: {} records, {} bytes, crc32c {:#010x} written, {:#010x} read: {verdict}",
+                digest.records, digest.bytes, digest.crc, back.crc
+            ));
+        }
+        let records = |digests: &BTreeMap<i32, Digest>| -> u64 {
+            digests.values().map(|digest| digest.records).sum()
+        };
+        let bytes = HumanBytes(self.written.values().map(|digest| digest.bytes).sum());
+        let stored = stored.map(|size| format!(" ({size})")).unwrap_or_default();
+        let uploaded = self.uploaded_records;
+        let removed = self.removed_records;
+        lines.extend([
+            format!(
+                "written:           {} records ({bytes}) to the topic {topic}",
+                records(&self.written)
+            ),
+            format!("uploaded:          {uploaded} records{stored} to the object store"),
+            format!("removed from disk: {removed} records"),
+            format!(
+                "read back:         {} records, {removed} of them from the object store",
+                records(&self.read)
+            ),
+        ]);
+        lines
+    }
+
+    fn verdict(&self) -> Result<&'static str, String> {
+        if self.read != self.written {
+            return Err("the records that were read differ from those that were written".into());
+        }
+        if self.removed_records == 0 {
+            return Err(format!(
+                "no record left the local disk within {}; `strandline tier status --topic {}` shows the state of the uploads",
+                duration(OFFLOAD_TIMEOUT.as_millis() as i64),
+                self.topic
+            ));
+        }
+        Ok("ok: every record was read back unchanged")
+    }
 }
 
 /// Checksum and count of the records written to or read from a partition.
@@ -67,44 +145,34 @@ fn bar(length: u64, what: &'static str) -> ProgressBar {
 )]
 async fn demo(
     bootstrap: &str,
-    pages: &Pages,
     bytes: u64,
     options: ClientOptions,
-) -> Result<(), ClientError> {
+) -> Result<RoundTrip, ClientError> {
     let cluster = Cluster::new(bootstrap, options);
     let stamp = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |d| d.as_secs());
     let topic = format!("strandline-demo-{stamp}");
+    let segment_bytes = SEGMENT_BYTES.to_string();
     let configs = [
         ("remote.storage.enable", "true"),
-        ("segment.bytes", SEGMENT_BYTES),
+        ("segment.bytes", segment_bytes.as_str()),
+        // A broker that compresses the records might fill no segment.
+        ("compression.type", "producer"),
         ("local.retention.bytes", "1"),
     ];
     cluster.create_topic(&topic, PARTITIONS, &configs).await?;
     let written = produce(&cluster, &topic, bytes).await?;
-    wait_for_offload(&cluster, &topic).await?;
+    let removed_records = wait_for_offload(&cluster, &topic).await?;
     let read = read_back(&cluster, &topic, &written).await?;
-    for (partition, digest) in &written {
-        let back = read.get(partition).copied().unwrap_or_default();
-        let verdict = if back == *digest {
-            "equal"
-        } else {
-            "DIFFERENT"
-        };
-        println!(
-            "{topic}-{partition}: {} records, {} bytes, crc32c {:#010x} written, {:#010x} read: {verdict}",
-            digest.records, digest.bytes, digest.crc, back.crc
-        );
-    }
-    print_requests(pages).await;
-    if read == written {
-        println!("ok: every record was read back unchanged");
-        return Ok(());
-    }
-    Err(ClientError::Decode {
-        address: bootstrap.to_owned(),
-        reason: "what was read is not what was written".into(),
+    // The last uploaded offset, or -1.
+    let uploaded = offsets(&cluster, &topic, LATEST_TIERED).await?;
+    Ok(RoundTrip {
+        topic,
+        written,
+        uploaded_records: uploaded.values().map(|last| last.saturating_add(1)).sum(),
+        removed_records,
+        read,
     })
 }
 
@@ -181,7 +249,7 @@ async fn produce(
         }
     }
     producer.flush().await;
-    progress.finish();
+    progress.finish_and_clear();
     let failure = failure.lock().take();
     failure.map_or(Ok(digests), Err)
 }
@@ -200,8 +268,9 @@ async fn offsets(
     Ok(found.collect())
 }
 
-/// Waits until no partition has more than its active segment on the local disk.
-async fn wait_for_offload(cluster: &Cluster, topic: &str) -> Result<(), ClientError> {
+/// Waits until no partition has more than its active segment on the local disk. Returns the number
+/// of records that have left it.
+async fn wait_for_offload(cluster: &Cluster, topic: &str) -> Result<i64, ClientError> {
     let total: i64 = offsets(cluster, topic, LATEST).await?.values().sum();
     let style = ProgressStyle::with_template("{msg:<28} {bar:32} {pos}/{len} offsets")
         .expect("the template is valid");
@@ -228,8 +297,8 @@ async fn wait_for_offload(cluster: &Cluster, topic: &str) -> Result<(), ClientEr
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
-    progress.finish();
-    Ok(())
+    progress.finish_and_clear();
+    Ok(last)
 }
 
 async fn read_back(
@@ -258,26 +327,44 @@ async fn read_back(
         }
         digests.insert(partition, digest);
     }
-    progress.finish();
+    progress.finish_and_clear();
     Ok(digests)
 }
 
-/// Requests to the object store and cache figures, as the broker counts them.
-async fn print_requests(pages: &Pages) {
-    match pages.read(pages.first_address(), "/metrics").await {
-        Ok(page) => {
-            println!(
-                "Object store requests since the broker's start. A few errors are normal: the start checks that the store rejects a wrong checksum."
-            );
-            let wanted = [
-                "strandline_remote_requests_total",
-                "strandline_remote_bytes_total",
-                "strandline_remote_cache",
-            ];
-            page.lines()
-                .filter(|l| wanted.iter().any(|w| l.starts_with(w)) && !l.ends_with(" 0"))
-                .for_each(|l| println!("{l}"));
-        }
-        Err(error) => println!("{error}"),
+/// The size of the topic's remote segments. The demonstration works without an HTTP listener too.
+async fn stored_size(pages: &Pages, topic: &str) -> Option<String> {
+    let status = of_cluster(pages, pages.first_address()).await.ok()??;
+    let own = || status.partitions.iter().filter(|p| p.topic == topic);
+    let bytes = own().map(|p| p.remote_bytes).fold(0, u64::saturating_add);
+    let segments = own()
+        .map(|p| p.remote_segments)
+        .fold(0, u64::saturating_add);
+    (segments > 0).then(|| {
+        let segments = counted(segments as usize, "segment");
+        format!("{} in {segments}", HumanBytes(bytes))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_demo_is_ok_only_if_records_left_the_disk_and_came_back_unchanged() {
+        let mut digest = Digest::default();
+        digest.add(b"record");
+        let mut done = RoundTrip {
+            topic: "t".into(),
+            written: [(0, digest)].into(),
+            uploaded_records: 1,
+            removed_records: 1,
+            read: [(0, digest)].into(),
+        };
+        assert!(done.verdict().is_ok());
+        done.removed_records = 0;
+        assert!(done.verdict().unwrap_err().contains("no record left"));
+        done.read.clear();
+        assert!(done.verdict().unwrap_err().contains("differ"));
+        assert!(done.lines(None, Detail::Summary)[0].ends_with("DIFFERENT"));
     }
 }
