@@ -6,7 +6,7 @@
 #   docker compose up -d --build --wait
 #   docker compose --profile five up -d --wait          # two more brokers
 #   docker compose --profile monitoring up -d           # Prometheus on :9090, Grafana on :3000
-#   docker compose up -d --build --no-deps --wait strandline-1    # another release, one broker after the other
+#   docker compose up -d --build --no-deps --wait strandline-1    # another release: this broker first, then each of the others
 #   docker compose exec strandline-1 strandline cluster balance   # a published port accepts no anonymous change
 #   STRANDLINE_BINARY=package docker compose up -d --build --wait # takes the binary of config/linux/package, and builds in seconds
 #   docker compose down                                 # add -v to forget all records
@@ -14,10 +14,6 @@ name: strandline
 
 x-broker: &broker
   image: strandline:local
-  build:
-    context: .
-    args:
-      BINARY: ${STRANDLINE_BINARY:-build}
   restart: unless-stopped
   stop_grace_period: 2m
   networks: [strandline]
@@ -57,6 +53,12 @@ x-environment: &environment
 services:
   strandline-1:
     <<: *broker
+    # Only this service builds the brokers' image, because parallel builds of one tag can fail with "already exists".
+    # Compose builds before it creates any container. The other brokers have `pull_policy: never`, so they use that image.
+    build:
+      context: .
+      args:
+        BINARY: ${STRANDLINE_BINARY:-build}
     ports: ["127.0.0.1:9092:9092", "127.0.0.1:9644:9644"]
     volumes: ["strandline-1:/var/lib/strandline"]
     environment:
@@ -67,6 +69,7 @@ services:
 
   strandline-2:
     <<: *broker
+    pull_policy: never
     ports: ["127.0.0.1:9093:9092", "127.0.0.1:9645:9644"]
     volumes: ["strandline-2:/var/lib/strandline"]
     environment:
@@ -77,6 +80,7 @@ services:
 
   strandline-3:
     <<: *broker
+    pull_policy: never
     ports: ["127.0.0.1:9094:9092", "127.0.0.1:9646:9644"]
     volumes: ["strandline-3:/var/lib/strandline"]
     environment:
@@ -88,6 +92,7 @@ services:
   # Brokers without a vote: the three above stay the controllers.
   strandline-4:
     <<: *broker
+    pull_policy: never
     profiles: [five]
     ports: ["127.0.0.1:9095:9092", "127.0.0.1:9647:9644"]
     volumes: ["strandline-4:/var/lib/strandline"]
@@ -101,6 +106,7 @@ services:
 
   strandline-5:
     <<: *broker
+    pull_policy: never
     profiles: [five]
     ports: ["127.0.0.1:9096:9092", "127.0.0.1:9648:9644"]
     volumes: ["strandline-5:/var/lib/strandline"]
