@@ -16,12 +16,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The linters compare with release 0.1.1.
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/strandline
           key: check-${{ hashFiles('**/Cargo.toml', 'Cargo.lock', 'rust-toolchain.toml', '.ci/**') }}
@@ -33,7 +33,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: rustup toolchain install
       - run: .ci/advisories
 
@@ -44,7 +44,7 @@ jobs:
     outputs:
       matrix: ${{ steps.table.outputs.matrix }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: table
         run: |
           matrix=$(tests/suites/query matrix)
@@ -53,18 +53,18 @@ jobs:
   full:
     needs: plan
     name: ${{ matrix.suites }}
-    runs-on: ${{ matrix.machine }}
+    runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.timeout }}
     strategy:
       fail-fast: false
       matrix: ${{ fromJSON(needs.plan.outputs.matrix) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The suites upgrade and semver build earlier releases.
           fetch-depth: 0
       - uses: ./.github/actions/toolchains
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # No cache is restored: the suites install the newest clients every night.
       - run: |
           git config --global --add safe.directory "$PWD"

@@ -12,12 +12,14 @@ jobs:
   build:
     strategy:
       matrix:
-        # Their C library is older than Debian 12's, so the binary runs there.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        # Their C library is newer than Debian 12's, so config/linux/package builds the binary in Debian 12's container.
+        # That script rejects a binary that needs more than glibc 2.36.
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+      # For the SBOM and the licence report.
       - run: rustup toolchain install
       - run: .ci/licenses
         if: runner.arch == 'X64'
@@ -26,24 +28,29 @@ jobs:
         run: |
           tar -xzf target/artifacts/*-linux-"$(dpkg --print-architecture)".tar.gz -C "$RUNNER_TEMP" --strip-components 1
           "$RUNNER_TEMP/bin/strandline" dev -- "$RUNNER_TEMP/bin/strandline" demo
-      - uses: actions/upload-artifact@v4
+      - name: Run records through the image, which has Debian 12's C library
+        run: docker run --rm --pull never "strandline:${GITHUB_REF_NAME#v}" dev -- strandline demo
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
+          if-no-files-found: error
           path: |
             target/artifacts/*
             !target/artifacts/SHA256SUMS
 
-  release:
+  publish:
     needs: build
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
       contents: write
+      packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
         with:
+          path: target/artifacts
           merge-multiple: true
-      - run: sha256sum strandline* >SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --notes "See CHANGELOG.md." ./*
+      - run: config/linux/publish target/artifacts
         env:
           GH_TOKEN: ${{ github.token }}
