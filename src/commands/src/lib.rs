@@ -60,6 +60,9 @@ enum Command {
         /// Exit with an error if there is a warning.
         #[arg(long)]
         strict: bool,
+        /// On a terminal, print every setting and warning, as for a pipe.
+        #[arg(long)]
+        all: bool,
         /// A property that overrides the file and the environment.
         #[arg(long = "override", value_name = "KEY=VALUE")]
         overrides: Vec<String>,
@@ -185,6 +188,9 @@ enum TierCommand {
         /// Compare the metadata with the bucket: all manifest pages, and the size of every object.
         #[arg(long)]
         verify: bool,
+        /// On a terminal, print every partition, as for a pipe.
+        #[arg(long)]
+        all: bool,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -411,6 +417,13 @@ async fn run(
         Command::Check {
             config,
             strict,
+            all: true,
+            overrides,
+        } => commands::check::run_all(&config, &overrides, strict).await,
+        Command::Check {
+            config,
+            strict,
+            all: false,
             overrides,
         } => commands::check::run(&config, &overrides, strict).await,
         Command::Authority { config, issue } => commands::authority::run(&config, issue.as_deref()),
@@ -468,7 +481,15 @@ async fn tier(command: TierCommand) -> Result<(), String> {
             verify: true,
             json,
             pages,
+            ..
         } => commands::tier_verify::run(&pages, topic.as_deref(), json).await,
+        TierCommand::Status {
+            topic,
+            all: true,
+            json,
+            pages,
+            ..
+        } => commands::tier_status::run_all(&pages, topic.as_deref(), json).await,
         TierCommand::Status {
             topic, json, pages, ..
         } => commands::tier_status::run(&pages, topic.as_deref(), json).await,
