@@ -1,7 +1,7 @@
 //! `strandline migrate groups`: offsets of groups from a Kafka cluster to the cluster that mirrors its topics.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -48,7 +48,7 @@ struct Translated {
 }
 
 pub fn run(options: &MigrateGroups) -> BoxFuture<'_, Outcome> {
-    migrate(options, None, None)
+    ClientFiles::default().run(options)
 }
 
 /// As [`run`], with the client files of the clusters.
@@ -57,12 +57,11 @@ pub async fn run_between(options: &MigrateGroups, source: &Target, target: &Targ
     if options.execute {
         announce(target).await;
     }
-    migrate(
-        options,
-        source.client_file.as_deref(),
-        target.client_file.as_deref(),
-    )
-    .await
+    let files = ClientFiles {
+        source: source.client_file.clone(),
+        target: target.client_file.clone(),
+    };
+    files.run(options).await
 }
 
 fn cluster(address: &str, client_file: Option<&Path>) -> Result<Arc<Cluster>, Failure> {
@@ -71,83 +70,87 @@ fn cluster(address: &str, client_file: Option<&Path>) -> Result<Arc<Cluster>, Fa
     Ok(Cluster::new(address, client))
 }
 
-#[inline(never)]
-fn migrate<'a>(
-    options: &'a MigrateGroups,
-    source_file: Option<&'a Path>,
-    target_file: Option<&'a Path>,
-) -> BoxFuture<'a, Outcome> {
-    Box::pin(async move {
-        let from = cluster(&options.from, source_file)?;
-        let to = cluster(&options.to, target_file)?;
-        let groups = if options.group.is_empty() {
-            let all = all_groups(&from).await?;
-            all.into_iter().map(|g| g.group).collect()
-        } else {
-            options.group.clone()
-        };
-        let mut rows = vec![
-            [
-                "GROUP",
-                "TOPIC",
-                "PARTITION",
-                "OFFSET",
-                "NEW-OFFSET",
-                "STATE",
-            ]
-            .map(String::from),
-        ];
-        let mut failed = 0;
-        for group in &groups {
-            let mut translated = translate(&from, &to, group, &options.prefix).await?;
-            keep_what_is_further(&to, group, &mut translated).await?;
-            let offsets: BTreeMap<Key, i64> = translated
-                .iter()
-                .filter_map(|t| Some((t.key.clone(), *t.here.as_ref().ok()?)))
-                .collect();
-            let state = match state_with_members(&to, group).await? {
-                Some(state) => Err(format!(
-                    "the group has members in the target cluster ({state})"
-                )),
-                None if !options.execute => Ok("found"),
-                None if offsets.is_empty() => Ok("found"),
-                None => match commit_offsets(&to, group, ("", -1), &offsets).await {
-                    Ok(()) => Ok("committed"),
-                    Err(error) => Err(told(&error)),
-                },
+#[derive(Default)]
+struct ClientFiles {
+    source: Option<PathBuf>,
+    target: Option<PathBuf>,
+}
+
+impl ClientFiles {
+    #[inline(never)]
+    fn run(self, options: &MigrateGroups) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            let from = cluster(&options.from, self.source.as_deref())?;
+            let to = cluster(&options.to, self.target.as_deref())?;
+            let groups = if options.group.is_empty() {
+                let all = all_groups(&from).await?;
+                all.into_iter().map(|g| g.group).collect()
+            } else {
+                options.group.clone()
             };
-            for one in translated {
-                let outcome = match (&one.here, &state) {
-                    (Err(reason), _) | (Ok(_), Err(reason)) => Err(reason.clone()),
-                    (Ok(_), Ok(state)) => Ok((*state).to_owned()),
+            let mut rows = vec![
+                [
+                    "GROUP",
+                    "TOPIC",
+                    "PARTITION",
+                    "OFFSET",
+                    "NEW-OFFSET",
+                    "STATE",
+                ]
+                .map(String::from),
+            ];
+            let mut failed = 0;
+            for group in &groups {
+                let mut translated = translate(&from, &to, group, &options.prefix).await?;
+                keep_what_is_further(&to, group, &mut translated).await?;
+                let offsets: BTreeMap<Key, i64> = translated
+                    .iter()
+                    .filter_map(|t| Some((t.key.clone(), *t.here.as_ref().ok()?)))
+                    .collect();
+                let state = match state_with_members(&to, group).await? {
+                    Some(state) => Err(format!(
+                        "the group has members in the target cluster ({state})"
+                    )),
+                    None if !options.execute => Ok("found"),
+                    None if offsets.is_empty() => Ok("found"),
+                    None => match commit_offsets(&to, group, ("", -1), &offsets).await {
+                        Ok(()) => Ok("committed"),
+                        Err(error) => Err(told(&error)),
+                    },
                 };
-                failed += usize::from(outcome.is_err());
-                rows.push([
-                    group.clone(),
-                    one.key.0.to_string(),
-                    one.key.1.to_string(),
-                    one.there.to_string(),
-                    one.here.map_or_else(|_| "-".into(), |o| o.to_string()),
-                    outcome.unwrap_or_else(|reason| reason),
-                ]);
+                for one in translated {
+                    let outcome = match (&one.here, &state) {
+                        (Err(reason), _) | (Ok(_), Err(reason)) => Err(reason.clone()),
+                        (Ok(_), Ok(state)) => Ok((*state).to_owned()),
+                    };
+                    failed += usize::from(outcome.is_err());
+                    rows.push([
+                        group.clone(),
+                        one.key.0.to_string(),
+                        one.key.1.to_string(),
+                        one.there.to_string(),
+                        one.here.map_or_else(|_| "-".into(), |o| o.to_string()),
+                        outcome.unwrap_or_else(|reason| reason),
+                    ]);
+                }
             }
-        }
-        let widths: Vec<usize> = (0..5)
-            .map(|column| width(0, rows.iter().map(|row| row[column].as_str())))
-            .collect();
-        for row in &rows {
-            println!("{}", line(&row.each_ref().map(String::as_str), &widths));
-        }
-        if failed > 0 {
-            return Err(Failure::stderr(format!(
-                "{failed} offsets were not migrated; the last column says why"
-            )));
-        }
-        if !options.execute {
-            eprintln!("Nothing is committed: --execute does that.");
-        }
-        Ok(())
-    })
+            let widths: Vec<usize> = (0..5)
+                .map(|column| width(0, rows.iter().map(|row| row[column].as_str())))
+                .collect();
+            for row in &rows {
+                println!("{}", line(&row.each_ref().map(String::as_str), &widths));
+            }
+            if failed > 0 {
+                return Err(Failure::stderr(format!(
+                    "{failed} offsets were not migrated; the last column says why"
+                )));
+            }
+            if !options.execute {
+                eprintln!("Nothing is committed: --execute does that.");
+            }
+            Ok(())
+        })
+    }
 }
 
 /// Where a group that has committed in `from` continues in `to`.

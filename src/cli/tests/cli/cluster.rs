@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use serde_json::Value;
 
@@ -19,7 +18,7 @@ fn a_broker_is_added_missed_and_decommissioned() {
     // The second node's address comes first, so the commands must get past it while it is down.
     let http = format!("{}:9644,{}:9644", second.host, first.host);
     let cluster = |words: &[&str]| {
-        let mut command = Command::new(BINARY);
+        let mut command = crate::node::unconnected(BINARY);
         let output = command
             .arg("cluster")
             .args(words)
@@ -138,7 +137,7 @@ fn a_pod_waits_through_a_dns_outage_but_not_after_an_uninstall() {
     }
     fs::write(node.path("names"), "").unwrap();
     let script = include_str!("../../../../config/helm/strandline/scripts/pre-stop.sh");
-    let hook = Command::new("/bin/sh")
+    let hook = crate::node::unconnected("/bin/sh")
         .args([
             "-c",
             script,

@@ -1,12 +1,11 @@
 //! The guide's sections with our own tools on our own brokers: `tests/compat/guide/run ours`, with the binary of this build.
 
 use std::path::Path;
-use std::process::Command;
 
 #[test]
 fn the_guide_works_with_our_own_tools() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let output = Command::new(root.join("tests/compat/guide/run"))
+    let output = crate::node::unconnected(root.join("tests/compat/guide/run"))
         .arg("ours")
         .env("STRANDLINE", env!("CARGO_BIN_EXE_strandline"))
         .output()

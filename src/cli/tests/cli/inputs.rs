@@ -42,7 +42,7 @@ impl Printed {
 }
 
 fn command(directory: &Path, line: &str) -> Command {
-    let mut command = Command::new(BINARY);
+    let mut command = crate::node::unconnected(BINARY);
     command.args(line.split(' ').map(|word| word.replace('␣', " ")));
     command.current_dir(directory);
     command

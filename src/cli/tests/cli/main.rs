@@ -5,6 +5,7 @@
 mod check;
 mod clouds;
 mod cluster;
+mod connections;
 mod container;
 mod debug_bundle;
 mod dev;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 fn strandline(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_strandline"));
+    let mut command = crate::node::unconnected(crate::node::BINARY);
     command.args(arguments).stdin(Stdio::null());
     command
 }

@@ -1,5 +1,6 @@
 //! One server process with its own directory and environment.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -10,6 +11,17 @@ use strandline_tests::{BrokerProcess, PATIENCE};
 use tempfile::TempDir;
 
 pub const BINARY: &str = env!("CARGO_BIN_EXE_strandline");
+
+/// A program that ignores the developer's saved connections and the variables that name a cluster.
+pub fn unconnected(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command
+        .env("STRANDLINE_CONNECTION", "none")
+        .env_remove("STRANDLINE_BOOTSTRAP_SERVER")
+        .env_remove("STRANDLINE_HTTP")
+        .env_remove("STRANDLINE_COMMAND_CONFIG");
+    command
+}
 
 pub struct Node {
     process: Option<BrokerProcess>,

@@ -58,7 +58,7 @@ impl Node {
     }
 
     fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_strandline"));
+        let mut command = crate::node::unconnected(crate::node::BINARY);
         command
             .args(self.expand(arguments).split(' '))
             .envs(self.variables.clone())

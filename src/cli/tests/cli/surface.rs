@@ -23,7 +23,10 @@ fn repository() -> PathBuf {
 
 /// The standard output of a command that must succeed.
 fn output(program: &Path, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().unwrap();
+    let output = crate::node::unconnected(program)
+        .args(arguments)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }

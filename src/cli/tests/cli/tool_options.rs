@@ -1,7 +1,7 @@
 //! An option or a client property takes effect, is rejected, or gets a warning.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 
 use strandline_types::sync::Mutex;
@@ -465,7 +465,7 @@ impl Member {
              --command-property group.protocol={protocol} --command-property metadata.max.age.ms=200",
             scratch.address
         );
-        let mut child = Command::new(BINARY)
+        let mut child = crate::node::unconnected(BINARY)
             .args(line.split(' '))
             .stdout(Stdio::piped())
             .spawn()
@@ -572,7 +572,7 @@ fn records_that_cannot_be_printed_are_not_committed() {
         .run("kafka-console-producer --topic a", b"word")
         .ok();
     let line = format!("{READ} --topic a --group g");
-    let mut command = Command::new(BINARY);
+    let mut command = crate::node::unconnected(BINARY);
     command
         .args(line.split(' '))
         .args(["--bootstrap-server", &scratch.address]);

@@ -148,7 +148,7 @@ async fn the_cluster_status_shows_a_failing_store_in_its_text_and_its_exit_statu
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[]).await;
     let http = format!("--http={}", broker.http_address());
     let status = || {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_strandline"));
+        let mut command = crate::node::unconnected(crate::node::BINARY);
         let output = command.args(["cluster", "status", &http]).output().unwrap();
         (
             output.status.code(),

@@ -25,7 +25,7 @@ pub const CLIENT_FILE_VARIABLE: &str = "STRANDLINE_COMMAND_CONFIG";
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fallback {
-    /// That of the variable's or the current connection.
+    /// The connection of the variable, or else the current one.
     Connection,
     /// The command's own default, which is on this machine.
     Local,
