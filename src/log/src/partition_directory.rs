@@ -72,6 +72,20 @@ impl LogDir {
     #[doc(hidden)]
     pub const TOPIC_DELETED: &str = "topic-deleted";
 
+    /// Whether Apache Kafka has created a partition's directory. Kafka's `partition.metadata` ends
+    /// with the topic id, and every release of Strandline adds a newline.
+    #[doc(hidden)]
+    pub fn is_kafka_partition(path: &Path) -> bool {
+        const ID_CHARACTERS: usize = 22;
+        let name = path.file_name().and_then(|name| name.to_str());
+        let index = name.and_then(|name| name.rsplit_once('-')?.1.parse::<u32>().ok());
+        index.is_some()
+            && fs::read_to_string(path.join(PARTITION_METADATA)).is_ok_and(|text| {
+                text.strip_prefix("version: 0\ntopic_id: ")
+                    .is_some_and(|id| id.len() == ID_CHARACTERS && !id.contains('\n'))
+            })
+    }
+
     pub fn partition_path(&self, tp: &TopicPartition) -> PathBuf {
         self.path.join(format!("{}-{}", tp.topic, tp.partition))
     }

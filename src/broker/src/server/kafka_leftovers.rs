@@ -54,19 +54,7 @@ fn is_of_zookeeper_mode(directory: &Path) -> bool {
 fn has_kafka_log(directory: &Path) -> bool {
     let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
     directory.join("__cluster_metadata-0/quorum-state").exists()
-        || entries.any(|entry| is_kafka_partition(&entry.path()))
-}
-
-/// Kafka's `partition.metadata` ends with the topic id. Every release of Strandline adds a newline.
-fn is_kafka_partition(path: &Path) -> bool {
-    const ID_CHARACTERS: usize = 22;
-    let name = path.file_name().and_then(|name| name.to_str());
-    let index = name.and_then(|name| name.rsplit_once('-')?.1.parse::<u32>().ok());
-    index.is_some()
-        && fs::read_to_string(path.join("partition.metadata")).is_ok_and(|text| {
-            text.strip_prefix("version: 0\ntopic_id: ")
-                .is_some_and(|id| id.len() == ID_CHARACTERS && !id.contains('\n'))
-        })
+        || entries.any(|entry| LogDir::is_kafka_partition(&entry.path()))
 }
 
 fn kafka_data(property: &str, directory: &Path, mode: &str) -> SettingsError {
