@@ -1,6 +1,7 @@
 //! `strandline check CONFIG`: every effective value with its source, and whether the bucket answers.
 //! On a terminal, a summary stands for the values.
 
+use std::fmt;
 use std::path::Path;
 
 use strandline_broker::settings::{
@@ -10,7 +11,7 @@ use strandline_broker::{check_start, cluster_of, security_warnings};
 use strandline_metadata::config::ConfigSource;
 use strandline_metadata::config::keys;
 use strandline_tiering::cost::PriceSheet;
-use strandline_tiering::marker::read_marker;
+use strandline_tiering::marker::{MarkerError, read_marker};
 use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_types::redact_setting;
 
@@ -20,9 +21,27 @@ use super::tier_status::screen::{Detail, counted, grouped, some_of};
 /// The kinds of warning about single properties that a summary shows.
 const MAX_KINDS: usize = 6;
 
+enum CheckError {
+    /// A start would fail. The text hides the joined lines.
+    Start(String),
+    Strict {
+        warnings: usize,
+    },
+}
+
+impl fmt::Display for CheckError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Start(reason) => f.write_str(reason),
+            Self::Strict { warnings } => write!(f, "{} (--strict)", counted(*warnings, "warning")),
+        }
+    }
+}
+
 /// With `strict`, every warning is an error.
 pub async fn run(config: &Path, overrides: &[String], strict: bool) -> Result<(), String> {
-    report(config, overrides, strict, Detail::of_stdout()).await
+    let reported = report(config, overrides, strict, Detail::of_stdout()).await;
+    reported.map_err(|error| error.to_string())
 }
 
 /// `check --all`
@@ -31,7 +50,8 @@ pub(crate) async fn run_all(
     overrides: &[String],
     strict: bool,
 ) -> Result<(), String> {
-    report(config, overrides, strict, Detail::All).await
+    let reported = report(config, overrides, strict, Detail::All).await;
+    reported.map_err(|error| error.to_string())
 }
 
 async fn report(
@@ -39,18 +59,13 @@ async fn report(
     overrides: &[String],
     strict: bool,
     detail: Detail,
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     let joined = JoinedLines::of_file(config);
     let checked = check(config, overrides, &joined, detail).await;
-    let found = match checked.map_err(|error| joined.hide(&error))? {
-        0 => None,
-        1 => Some("1 warning".to_owned()),
-        count => Some(format!("{count} warnings")),
-    };
-    match found {
-        None => println!("ok"),
-        Some(found) if strict => return Err(format!("{found} (--strict)")),
-        Some(found) => println!("ok, but {found}"),
+    match checked.map_err(|error| CheckError::Start(joined.hide(&error)))? {
+        0 => println!("ok"),
+        warnings if strict => return Err(CheckError::Strict { warnings }),
+        warnings => println!("ok, but {}", counted(warnings, "warning")),
     }
     Ok(())
 }
@@ -115,7 +130,8 @@ async fn check(
                         "tiered storage: {place} supports put, get, ranged get, list and delete"
                     );
                 }
-                check_owner(id, store, &settings).await?;
+                let owned = check_owner(id, store, &settings).await;
+                owned.map_err(|e| e.to_string())?;
             }
         }
     }
@@ -180,29 +196,51 @@ fn grouped_by_reason(warnings: &[String]) -> Vec<String> {
     lines
 }
 
+enum OwnerError {
+    Marker(MarkerError),
+    OtherCluster {
+        /// The setting and its value.
+        prefix: String,
+        owner: String,
+        /// `None` if this node would found a cluster.
+        own: Option<String>,
+    },
+}
+
+impl fmt::Display for OwnerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Marker(error) => error.fmt(f),
+            Self::OtherCluster { prefix, owner, own } => {
+                write!(f, "{prefix}: it belongs to cluster {owner}, ")?;
+                match own {
+                    Some(own) => write!(f, "not to {own}"),
+                    None => f.write_str("and this node would found a new one"),
+                }
+            }
+        }
+    }
+}
+
 /// Reports the owner of the prefix, and whether the log directories belong to the same cluster.
 async fn check_owner(
     id: Option<&str>,
     store: &RemoteStore,
     settings: &Settings,
-) -> Result<(), String> {
-    let marker = read_marker(store).await.map_err(|e| e.to_string())?;
+) -> Result<(), OwnerError> {
+    let marker = read_marker(store).await.map_err(OwnerError::Marker)?;
     let Some(marker) = marker else {
         println!("tiered storage: no cluster has marked the prefix as its own yet");
         return Ok(());
     };
-    let setting = store_setting(id, "url");
+    let other_cluster = |own| OwnerError::OtherCluster {
+        prefix: format!("{}: {}", store_setting(id, "url"), store.place()),
+        owner: marker.cluster_id.clone(),
+        own,
+    };
     match cluster_of(settings) {
-        Some(own) if own != marker.cluster_id => Err(format!(
-            "{setting}: {}: it belongs to cluster {}, not to {own}",
-            store.place(),
-            marker.cluster_id
-        )),
-        None if founds_alone(settings) => Err(format!(
-            "{setting}: {}: it belongs to cluster {}, and this node would found a new one",
-            store.place(),
-            marker.cluster_id
-        )),
+        Some(own) if own != marker.cluster_id => Err(other_cluster(Some(own))),
+        None if founds_alone(settings) => Err(other_cluster(None)),
         _ => {
             println!(
                 "tiered storage: the prefix belongs to cluster {} (store {})",

@@ -47,7 +47,11 @@ pub async fn run(bootstrap: Option<String>, pages: &Pages, bytes: u64) -> Result
     for line in done.lines(stored.as_deref(), Detail::of_stdout()) {
         println!("{line}");
     }
-    done.verdict().map(|verdict| println!("{verdict}"))
+    if let Some(fault) = done.fault() {
+        return Err(fault);
+    }
+    println!("ok: every record was read back unchanged");
+    Ok(())
 }
 
 /// The way that the records of a demonstration have taken.
@@ -99,18 +103,17 @@ impl RoundTrip {
         lines
     }
 
-    fn verdict(&self) -> Result<&'static str, String> {
+    fn fault(&self) -> Option<String> {
         if self.read != self.written {
-            return Err("the records that were read differ from those that were written".into());
+            return Some("the records that were read differ from those that were written".into());
         }
-        if self.removed_records == 0 {
-            return Err(format!(
+        (self.removed_records == 0).then(|| {
+            format!(
                 "no record left the local disk within {}; `strandline tier status --topic {}` shows the state of the uploads",
                 duration(OFFLOAD_TIMEOUT.as_millis() as i64),
                 self.topic
-            ));
-        }
-        Ok("ok: every record was read back unchanged")
+            )
+        })
     }
 }
 
@@ -360,11 +363,11 @@ mod tests {
             removed_records: 1,
             read: [(0, digest)].into(),
         };
-        assert!(done.verdict().is_ok());
+        assert_eq!(done.fault(), None);
         done.removed_records = 0;
-        assert!(done.verdict().unwrap_err().contains("no record left"));
+        assert!(done.fault().unwrap().contains("no record left"));
         done.read.clear();
-        assert!(done.verdict().unwrap_err().contains("differ"));
+        assert!(done.fault().unwrap().contains("differ"));
         assert!(done.lines(None, Detail::Summary)[0].ends_with("DIFFERENT"));
     }
 }

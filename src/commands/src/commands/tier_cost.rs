@@ -33,7 +33,8 @@ pub struct TierCost {
 }
 
 pub async fn run(arguments: TierCost) -> Result<(), String> {
-    let mut measured = measure(&arguments.pages).await?;
+    let measured = measure(&arguments.pages).await;
+    let mut measured = measured.map_err(|errors| errors.join("; "))?;
     if let Some(path) = &arguments.prices {
         let prices = measured.usage.prices.overridden_by(path);
         measured.usage.prices = prices.map_err(|reason| format!("--prices {reason}"))?;
@@ -47,16 +48,16 @@ pub async fn run(arguments: TierCost) -> Result<(), String> {
     super::print(&report, arguments.json, print_report)
 }
 
-/// Asks the first broker that responds.
-async fn measure(pages: &Pages) -> Result<MeasuredUsage, String> {
+/// Asks the first broker that responds. Fails with the error of each.
+async fn measure(pages: &Pages) -> Result<MeasuredUsage, Vec<String>> {
     let mut errors = Vec::new();
     for address in std::iter::once(pages.first_address()).chain(pages.addresses().skip(1)) {
         match pages.call_at(address, "GET", "/tier/usage", &[]).await {
             Err(error) => errors.push(error),
-            usage => return usage,
+            Ok(usage) => return Ok(usage),
         }
     }
-    Err(errors.join("; "))
+    Err(errors)
 }
 
 fn print_report(report: &CostReport) {

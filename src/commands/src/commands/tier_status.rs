@@ -4,6 +4,7 @@ pub(crate) mod screen;
 mod summary;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
@@ -30,13 +31,34 @@ pub(super) async fn of_cluster(
     }
 }
 
+enum StatusError {
+    Request(String),
+    Json(serde_json::Error),
+    NotTiered { topic: String },
+}
+
+impl fmt::Display for StatusError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Request(reason) => f.write_str(reason),
+            Self::Json(error) => error.fmt(f),
+            Self::NotTiered { topic } => write!(
+                f,
+                "--topic {topic}: no broker reports a partition of a tiered topic of that name (remote.storage.enable=true makes a topic tiered)"
+            ),
+        }
+    }
+}
+
 pub async fn run(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), String> {
-    report(pages, topic, json, Detail::of_stdout()).await
+    let reported = report(pages, topic, json, Detail::of_stdout()).await;
+    reported.map_err(|error| error.to_string())
 }
 
 /// `tier status --all`
 pub(crate) async fn run_all(pages: &Pages, topic: Option<&str>, json: bool) -> Result<(), String> {
-    report(pages, topic, json, Detail::All).await
+    let reported = report(pages, topic, json, Detail::All).await;
+    reported.map_err(|error| error.to_string())
 }
 
 async fn report(
@@ -44,15 +66,16 @@ async fn report(
     topic: Option<&str>,
     json: bool,
     detail: Detail,
-) -> Result<(), String> {
+) -> Result<(), StatusError> {
     let mut status = ClusterTierStatus::default();
-    if let Some(whole) = of_cluster(pages, pages.live_address().await).await? {
+    let whole = of_cluster(pages, pages.live_address().await).await;
+    if let Some(whole) = whole.map_err(StatusError::Request)? {
         status = whole;
     } else {
         status.warnings.push("the broker runs an older release, so only the replicas at the addresses of --http are shown".to_owned());
         for address in pages.addresses() {
-            let own: Vec<PartitionTierStatus> =
-                pages.call_at(address, "GET", "/tier/status", &[]).await?;
+            let own = pages.call_at(address, "GET", "/tier/status", &[]).await;
+            let own: Vec<PartitionTierStatus> = own.map_err(StatusError::Request)?;
             status.partitions.extend(own);
         }
     }
@@ -78,12 +101,11 @@ async fn report(
         .for_each(|warning| eprintln!("warning: {warning}"));
     let partitions = status.partitions;
     if let (true, Some(topic)) = (partitions.is_empty(), topic) {
-        return Err(format!(
-            "--topic {topic}: no broker reports a partition of a tiered topic of that name (remote.storage.enable=true makes a topic tiered)"
-        ));
+        let topic = topic.to_owned();
+        return Err(StatusError::NotTiered { topic });
     }
     if json {
-        let text = serde_json::to_string_pretty(&partitions).map_err(|e| e.to_string())?;
+        let text = serde_json::to_string_pretty(&partitions).map_err(StatusError::Json)?;
         println!("{text}");
     } else {
         print!("{}", table(&partitions, now_ms()));

@@ -44,4 +44,6 @@ fn check_fits_a_screen_however_many_warnings_there_are() {
     let piped = node.check().unwrap();
     assert!(piped.contains("\nnum.partitions=1 (default)\n"), "{piped}");
     assert_eq!(piped.matches("\nwarning: ").count(), 301);
+    let all = on_terminal(&node.path(""), "check --all server.properties");
+    assert_eq!(all.1.lines().count(), piped.lines().count(), "{}", all.1);
 }

@@ -45,6 +45,7 @@ fn the_demo_and_the_status_end_with_a_few_plain_lines() {
     );
     let piped = scratch.run(&format!("tier status --http {http}"), b"").ok();
     assert!(piped.starts_with("PARTITION "), "{piped}");
+    assert!(shown("tier status --all").starts_with("PARTITION "));
     assert!(shown("tier status --topic t").starts_with("PARTITION "));
     assert!(shown("tier status --json").starts_with("[\n"));
 
