@@ -4,6 +4,9 @@
 ROOT="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)"
 COMPAT=$ROOT/tests/compat
 export PYTHONPATH=$ROOT/tests/harness PYTHONDONTWRITEBYTECODE=1
+# No suite may reach a developer's saved cluster.
+export STRANDLINE_CONNECTION=none
+unset STRANDLINE_COMMAND_CONFIG
 source "$ROOT/tests/harness/cache.sh"
 source "$ROOT/tests/harness/names.sh"
 source "$ROOT/tests/harness/verdict.sh"

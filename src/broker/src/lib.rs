@@ -46,7 +46,8 @@ pub mod operations {
     };
     #[doc(hidden)]
     pub use strandline_cluster::balancing::{
-        ClusterPools, ClusterReport, ClusterStores, FullPool, StoreFault, StoreStatus,
+        ClusterPools, ClusterReport, ClusterStores, FullPool, MAX_COPY_LAG_MS, StoreFault,
+        StoreStatus,
     };
     #[doc(hidden)]
     pub use strandline_remote::OutageTolerance;

@@ -83,16 +83,17 @@ fn choose(invocation: &Invocation) -> Result<(Vec<OsString>, Clusters), Failure>
             if has_node_file && request.address.is_none() =>
         {
             request.address = node_of_file(invocation);
-            if request.address.is_none() {
-                // The command reports the fault of the file.
-                return Ok(Default::default());
+            if request.address.is_none() && request.connection.is_none() {
+                // The command reads the pipe, or reports the fault of the file.
+                request.connection = Some(NO_CONNECTION.to_owned());
             }
         }
         _ => {}
     }
     let target = request.clone().resolve()?;
     let missing = target.missing_options(&request, "--http");
-    if invocation.is_destructive() && target.is_announced() {
+    let is_known = target.address.is_some() || !has_node_file;
+    if invocation.is_destructive() && target.is_announced() && is_known {
         return Ok((missing, Clusters::Announced(target)));
     }
     Ok((missing, Clusters::Unannounced))

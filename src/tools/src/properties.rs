@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use strandline_security::references::Providers;
+use strandline_types::sync::Mutex;
 use strandline_types::{PropertiesError, parse_properties, parse_settings, property_warning};
 
 use crate::failure::{Failure, warn};
@@ -22,9 +24,24 @@ pub struct Properties {
     replaced: BTreeSet<String>,
 }
 
+/// A pipe can be read only once, so later calls get the bytes of the first.
+fn contents(path: &Path) -> std::io::Result<Vec<u8>> {
+    static PIPES: LazyLock<Mutex<BTreeMap<PathBuf, Vec<u8>>>> = LazyLock::new(Mutex::default);
+    if path.is_file() {
+        return std::fs::read(path);
+    }
+    let mut pipes = PIPES.lock();
+    if let Some(bytes) = pipes.get(path) {
+        return Ok(bytes.clone());
+    }
+    let bytes = std::fs::read(path)?;
+    pipes.insert(path.to_owned(), bytes.clone());
+    Ok(bytes)
+}
+
 /// The file and the last line that sets a key, for an error.
 pub fn place_of_property(path: &Path, key: &str) -> Option<String> {
-    let text = String::from_utf8_lossy(&std::fs::read(path).ok()?).replace("\r\n", "\n");
+    let text = String::from_utf8_lossy(&contents(path).ok()?).replace("\r\n", "\n");
     let sets_key = |line: &str| {
         let mut words = line
             .trim_start_matches(['\u{feff}', ' ', '\t'])
@@ -49,14 +66,8 @@ impl Properties {
         Ok(properties)
     }
 
-    /// As [`Self::load`] without warnings, for a file that is loaded later. A pipe is an error: it can be read only once.
+    /// As [`Self::load`] without warnings, for a file that is loaded later.
     pub(crate) fn preview(path: &Path) -> Result<Self, Failure> {
-        if path.metadata().is_ok_and(|file| !file.is_file()) {
-            return Err(Failure::stderr(format!(
-                "{}: not a regular file",
-                path.display()
-            )));
-        }
         let mut properties = Self::read(path, parse_settings)?;
         for value in properties.values.values_mut() {
             *value = value.trim().to_owned();
@@ -78,7 +89,7 @@ impl Properties {
         parse: impl Fn(&[u8]) -> Result<Vec<(String, String)>, PropertiesError>,
     ) -> Result<Self, Failure> {
         let failed = |e: String| Failure::stderr(format!("{}: {e}", path.display()));
-        let bytes = std::fs::read(path).map_err(|e| failed(e.to_string()))?;
+        let bytes = contents(path).map_err(|e| failed(e.to_string()))?;
         let pairs = parse(&bytes).map_err(|e| failed(e.to_string()))?;
         Ok(Self {
             values: pairs.into_iter().collect(),

@@ -40,9 +40,9 @@ pub use full_pools::{ClusterPools, FullPool};
 pub use progress::{DecommissionProgress, Operations};
 pub use report::ReportRequest;
 pub use requests::{BalancePlan, BalancingError, BrokerChange, ListedMove, Share};
-#[doc(hidden)]
-pub use status::ClusterReport;
 pub use status::{BrokerStatus, ClusterHealth, ClusterStatus, QuorumStatus, VoterStatus};
+#[doc(hidden)]
+pub use status::{ClusterReport, MAX_COPY_LAG_MS};
 pub use stop_check::{StopRule, StopVerdict};
 #[doc(hidden)]
 pub use stores::{ClusterStores, StoreFault, StoreStatus};

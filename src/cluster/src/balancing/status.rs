@@ -17,7 +17,8 @@ use super::{Balancer, ClusterPools, ClusterStores, Operations, voters};
 use crate::membership::min_isr_of;
 
 /// The limits of the alerts in `config/prometheus/rules.yml`.
-const MAX_COPY_LAG_MS: i64 = 900_000;
+#[doc(hidden)]
+pub const MAX_COPY_LAG_MS: i64 = 900_000;
 const MAX_MISSED_RESTORE_POINTS: i64 = 3;
 const MIN_OVERDUE_MS: i64 = 300_000;
 

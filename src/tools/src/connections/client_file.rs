@@ -15,8 +15,12 @@ const SECRET_ENDS: [&str; 4] = [".password", ".secret", ".passphrase", "keystore
 /// The warnings about a client file. References stay unresolved: they may exist only when a command runs.
 #[doc(hidden)]
 pub fn review_client_file(path: &Path) -> Result<Vec<String>, Failure> {
-    let properties = Properties::preview(path)?;
     let shown = path.display();
+    // Later commands could not read a pipe again.
+    if path.metadata().is_ok_and(|file| !file.is_file()) {
+        return Err(Failure::stderr(format!("{shown}: not a regular file")));
+    }
+    let properties = Properties::preview(path)?;
     let mut warnings = Vec::from_iter(librdkafka::explain(&properties));
     let is_open = (path.metadata()).is_ok_and(|file| file.permissions().mode() & 0o044 != 0);
     if is_open && properties.iter().any(|(key, value)| is_secret(key, value)) {

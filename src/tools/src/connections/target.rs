@@ -242,16 +242,12 @@ impl Target {
             }
         }
         let path = self.client_file.as_deref()?;
-        // A pipe can be read only once, so its `bootstrap.servers` are unknown.
-        let is_pipe = path
-            .metadata()
-            .is_ok_and(|file| std::os::unix::fs::FileTypeExt::is_fifo(&file.file_type()));
         let properties = Properties::preview(path).unwrap_or_default();
         let servers = properties.get("bootstrap.servers");
         let has_others = servers.is_some_and(|list| is_other(Protocol::Kafka, list));
         // `add-controller` takes a node's file, and its request names no cluster.
         let is_of_node = properties.get("process.roles").is_some();
-        (is_pipe || has_others || is_of_node).then(|| format!("the client file {}", path.display()))
+        (has_others || is_of_node).then(|| format!("the client file {}", path.display()))
     }
 
     /// The options that a command line with this request lacks. `option` is that of the address.
@@ -269,9 +265,9 @@ impl Target {
         options
     }
 
-    /// A script that gives the address itself keeps its output.
+    /// A script that gives the address itself, as an option or in a variable, keeps its output.
     pub fn is_announced(&self) -> bool {
-        self.origin != Origin::Command || std::io::stderr().is_terminal()
+        self.origin == Origin::Connection || std::io::stderr().is_terminal()
     }
 
     /// Prints the line with which a destructive command begins.

@@ -28,6 +28,8 @@ fn a_connection_serves_each_kind_of_command_and_its_lack_is_explained() {
          strandline upgrade status; strandline migrate groups --from {kafka} --to {kafka}"
     ));
     assert!(printed.stdout.contains("\nt\nrecord\n"), "{printed:?}");
+    // The line that names the cluster needs the client file too.
+    shell.ok("cat dev/client.properties | strandline cluster balance --cancel --command-config /dev/stdin");
     shell.fails(
         &list.replace("127.0.0.1", "localhost"),
         "is not among the addresses of connection prod",

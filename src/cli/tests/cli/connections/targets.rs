@@ -119,7 +119,7 @@ fn a_destructive_command_names_its_cluster_unless_a_script_gave_the_address() {
         (format!("{alter} --bootstrap-server {kafka}"), String::new()),
         (
             format!("STRANDLINE_CONNECTION=none STRANDLINE_BOOTSTRAP_SERVER={kafka} {alter}"),
-            line(&kafka, " (from STRANDLINE_BOOTSTRAP_SERVER)"),
+            String::new(),
         ),
         (
             "strandline cluster balance --cancel".to_owned(),
@@ -136,15 +136,20 @@ fn a_destructive_command_names_its_cluster_unless_a_script_gave_the_address() {
     ] {
         assert_eq!(shell.ok(&script).stderr, expected, "{script}");
     }
-    let on_terminal = shell.ok(&format!(
-        "script -qec '{alter} --bootstrap-server {kafka} --connection none' /dev/null"
-    ));
-    assert!(
-        on_terminal
-            .stdout
-            .replace('\r', "")
-            .starts_with(&line(&kafka, "")),
-        "{on_terminal:?}"
+    for (command, source) in [
+        (format!("{alter} --bootstrap-server {kafka}"), ""),
+        (
+            format!("STRANDLINE_BOOTSTRAP_SERVER={kafka} {alter}"),
+            " (from STRANDLINE_BOOTSTRAP_SERVER)",
+        ),
+    ] {
+        let script = format!("script -qec '{command} --connection none' /dev/null");
+        let shown = shell.ok(&script).stdout.replace('\r', "");
+        assert!(shown.starts_with(&line(&kafka, source)), "{shown}");
+    }
+    shell.fails(
+        "echo node.id=1 | strandline tier restore --finish /dev/stdin --connection typo",
+        "typo",
     );
 
     // The addresses in client properties override the current connection.

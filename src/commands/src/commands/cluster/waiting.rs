@@ -12,7 +12,7 @@ const LINE_PAUSE: Duration = Duration::from_secs(2);
 /// The wait ends when no broker has responded for so long.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The longest wait for a broker that responds with 503 before the operation has begun.
+/// The longest wait for a broker that responds with 503.
 pub(super) const START_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Prints each new `progress` to standard error, and returns the first state that has none.
@@ -45,17 +45,15 @@ pub async fn follow(
             }
             Err(error) if heard_at.elapsed() > PATIENCE => {
                 // A broker may open its logs for longer than that.
-                if pages
-                    .unavailability(pages.live_address().await)
-                    .await
-                    .is_none()
-                {
+                let reason = pages.unavailability(pages.live_address().await).await;
+                if reason.is_none() || heard_at.elapsed() > START_PATIENCE {
                     return Err(format!(
                         "{error}; the cluster continues, and the same command shows its progress"
                     ));
                 }
-                pages.wait_until_available(Duration::MAX).await;
-                heard_at = Instant::now();
+                let left = START_PATIENCE.saturating_sub(heard_at.elapsed());
+                pages.wait_until_available(left).await;
+                address = pages.live_address().await;
             }
             Err(_) => address = addresses.next().unwrap_or(address),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
-use strandline_broker::operations::ClusterTierStatus;
+use strandline_broker::operations::{ClusterTierStatus, MAX_COPY_LAG_MS};
 
 use super::screen::{counted, grouped, some_of};
 use super::{duration, next_try, scrub_progress};
@@ -149,12 +149,16 @@ fn verdict(status: &ClusterTierStatus) -> String {
     let partitions = &status.partitions;
     let failing = partitions.iter().filter(|p| p.last_error.is_some()).count();
     let faults = status.scrub.as_ref().map_or(0, |scrub| scrub.faults);
+    let lags = partitions.iter().filter(|p| p.leads).map(|p| p.copy_lag_ms);
+    let lag_ms = lags.max().unwrap_or(0);
     if failing > 0 {
         let all = counted(partitions.len(), "partition");
         format!("not ok: errors in {failing} of {all}")
     } else if faults > 0 {
         let faults = counted(faults as usize, "fault");
         format!("not ok: the scrub has found {faults}; see `strandline tier scrub`")
+    } else if lag_ms > MAX_COPY_LAG_MS {
+        format!("not ok: uploads are {} behind", duration(lag_ms))
     } else if !status.warnings.is_empty() || !status.unreported.is_empty() {
         "unknown: no error is reported, but see the warnings".to_owned()
     } else if partitions.is_empty() {
@@ -242,6 +246,8 @@ mod tests {
         assert!(verdict(&healthy).starts_with("ok, but"));
         healthy.unreported.insert("taa".into(), vec![2]);
         assert!(verdict(&healthy).starts_with("unknown"));
+        healthy.partitions[7].copy_lag_ms = MAX_COPY_LAG_MS + 1;
+        assert!(verdict(&healthy).starts_with("not ok: uploads are"));
         assert!(verdict(&ClusterTierStatus::default()).starts_with("no topic is tiered"));
     }
 }
