@@ -13,8 +13,8 @@ provide() {
     local need
     for need in "$@"; do
         case $need in
-        # .ci/full checks for root, and the nightly workflow chooses a machine with an old C library.
-        - | root | old-glibc) ;;
+        # .ci/full checks for root.
+        - | root) ;;
         go | node | terraform | micromamba) require_program "$need" ;;
         curl | iptables | jq | kcat | openssl | shellcheck) install_packages "$need:$need" ;;
         arm64) install_packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user ;;
