@@ -3,10 +3,11 @@
 # KILLS sets the number of kills of each side.
 # shellcheck disable=SC2034 # The functions of lib.sh read these variables.
 
-# printed WORDS: runs the page's one command that has these words.
+# printed WORDS: runs the page's one command that has these words. The page may print it several times.
 printed() {
     local command
-    command=$(grep -E "^    strandline link .*$1" "$ROOT/docs/MIGRATION.md") && [ "$(wc -l <<<"$command")" = 1 ] || return 1
+    command=$(grep -E "^ {4,}strandline link .*$1" "$ROOT/docs/MIGRATION.md" | sed 's/^ *//' | sort -u)
+    [ -n "$command" ] && [ "$(wc -l <<<"$command")" = 1 ] || return 1
     PATH="$(dirname "$STRANDLINE"):$PATH" STRANDLINE_HTTP="127.0.0.1:$HTTP_PORT" bash -c "$command"
 }
 

@@ -1,32 +1,194 @@
-"""Runs docs/MIGRATION.md."""
+"""Runs docs/MIGRATION.md, with a second Strandline broker as the source. tests/compat/link.sh runs the page against Apache Kafka."""
 
 import re
 
-from manual.clusters import one_broker
+from manual import ROOT, Failure
 from manual.page import Page
 
-BOOTSTRAP = "--bootstrap-server localhost:9092"
+PATH = "docs/MIGRATION.md"
+# The plain listeners are for the test's own clients. The link authenticates, and has only the ACLs that the page lists.
+SOURCE = "localhost:9095"
+SECURED_SOURCE = "localhost:9096"
+TARGET = "localhost:9092"
+COMMON = """process.roles=broker,controller
+node.id=1
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=PLAINTEXT
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS;User:admin
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=1
+group.initial.rebalance.delay.ms=0
+"""
+TOPICS = {"orders": 1000, "payments": 100, "_schemas": 3}
+ROWS = r"^(orders|payments|_schemas) [a-z ]*\d+ \d+( 0)?"
+LATE_PRODUCER = f"while echo late; do sleep 0.2; done | kafka-console-producer.sh --bootstrap-server {SOURCE} --topic orders-eu"
 
 
-def mirrored_brokers(terminal):
-    """Two brokers with equal records, as after mirroring. Only the source, on port 9095, has the consumer group."""
-    one_broker(terminal)
-    terminal.shell(f"kafka-topics.sh {BOOTSTRAP} --create --topic orders --partitions 1")
-    terminal.shell(f"seq 1 100 | kafka-console-producer.sh {BOOTSTRAP} --topic orders")
-    terminal.stop("strandline dev")
-    terminal.shell("cp -a .strandline source")
-    terminal.start("strandline dev")
-    terminal.start("strandline dev --data source --listen 127.0.0.1:9095 --http 127.0.0.1:9645")
+def start_source(terminal):
+    (terminal.directory / "source.properties").write_text(
+        f"""{COMMON}log.dirs={terminal.directory}/source
+listeners=PLAINTEXT://{SOURCE},SASL_SSL://{SECURED_SOURCE},CONTROLLER://localhost:9195
+controller.quorum.voters=1@localhost:9195
+strandline.http.listener=localhost:9645
+strandline.authority.secret={"5" * 32}
+sasl.enabled.mechanisms=SCRAM-SHA-512
+"""
+    )
+    terminal.start("strandline server source.properties")
     terminal.wait_for_servers()
-    consume = "kafka-console-consumer.sh --bootstrap-server localhost:9095 --topic orders --group billing"
-    terminal.shell(f"{consume} --from-beginning --max-messages 50")
+    terminal.shell("strandline authority source.properties >kafka-ca.pem; echo link-secret >link-password")
+    at = f"--bootstrap-server {SOURCE}"
+    terminal.shell(f"kafka-configs.sh {at} --alter --user link --add-config 'SCRAM-SHA-512=[password=link-secret]'")
+    for grant in (
+        "User:link --topic '*' --operation Read --operation DescribeConfigs",
+        "User:link --group '*' --operation Describe",
+        "User:link --cluster --operation Describe --operation DescribeConfigs",
+        "User:app --topic orders --operation Write",
+    ):
+        terminal.shell(f"kafka-acls.sh {at} --add --allow-principal {grant}")
+    terminal.shell(f"kafka-topics.sh {at} --create --topic orders --partitions 2")
+    terminal.shell(f"kafka-topics.sh {at} --create --topic payments --partitions 1")
+    terminal.shell(f"kafka-topics.sh {at} --create --topic _schemas --partitions 1 --config cleanup.policy=compact")
+    for topic, count in TOPICS.items():
+        terminal.shell(f"seq {count} | sed 's/.*/key&\\t&/' | kafka-console-producer.sh {at} --topic {topic} --property parse.key=true")
+    terminal.notes["consumed"] = []
+    consume(terminal, SOURCE, 400)
 
 
-page = Page("docs/MIGRATION.md", mirrored_brokers, is_task_page=True)
-page.elsewhere(r"strandline link ", "tests/compat/link.sh", "printed()")
+def two_brokers(terminal):
+    """The target has the link's settings as the page prints them."""
+    start_source(terminal)
+    link = "\n".join(re.findall(r"^ +(strandline\.link\..*)", (ROOT / PATH).read_text(), re.M))
+    link = link.replace("kafka-1:9093,kafka-2:9093", SECURED_SOURCE).replace("/etc/strandline", str(terminal.directory))
+    (terminal.directory / "target.properties").write_text(
+        f"""{COMMON}log.dirs={terminal.directory}/target
+listeners=PLAINTEXT://{TARGET},CONTROLLER://localhost:9192
+controller.quorum.voters=1@localhost:9192
+strandline.http.listener=localhost:9644
+{link}
+"""
+    )
+    terminal.start("strandline server target.properties")
+    terminal.wait_for_servers()
+    terminal.shell(f"strandline connection add example --bootstrap-server {TARGET} --http localhost:9644")
+    terminal.shell("strandline connection use example")
+
+
+def consume(terminal, address, count):
+    """The group `billing` reads on."""
+    consumer = f"kafka-console-consumer.sh --bootstrap-server {address} --topic orders --group billing --from-beginning"
+    terminal.notes["consumed"] += terminal.shell(f"{consumer} --max-messages {count} --timeout-ms 30000").split()
+
+
+def records(terminal, address, topic):
+    """As librdkafka reads them, with their offsets and timestamps."""
+    return sorted(terminal.shell(f"timeout 60 kcat -b {address} -C -t {topic} -e -q -f '%p %o %T %k %s\\n'").splitlines())
+
+
+def produce(terminal, address, topic, value):
+    return terminal.attempt(f"echo {value} | kafka-console-producer.sh --bootstrap-server {address} --topic {topic}")
+
+
+page = Page(PATH, two_brokers, is_task_page=True)
 page.elsewhere(r"connect-mirror-maker", "tests/compat/run", "suite_migration")
+page.mention(r"strandline link resume")
+page.expect(r"strandline link create", exact=ROWS)
+page.expect(r"strandline link acls", exact=r"Copied \d+", is_unordered=True)
+page.expect(r"strandline link status", under="Read the status", within=60, exact=ROWS)
+page.expect(r"strandline link verify", exact=r"\d+")
+page.expect(r"strandline link promote", under="Cut over", exact=ROWS)
+page.expect(r"strandline link status", under="Check the result", status=1, within=60, exact=r"offset \d+")
+page.expect(r"strandline link promote", under="Problems", status=1)
+page.expect(r"strandline link failover", within=30, exact=r"least \d+")
+page.expect(r".*strandline migrate groups", replace={"strandline-1:9092": TARGET, "kafka-1:9093": SECURED_SOURCE})
 
 
-@page.check(r"strandline migrate groups.*--execute")
-def the_offset_is_copied(terminal, output):
-    return re.search(r"orders +0 +50 ", terminal.shell(f"kafka-consumer-groups.sh {BOOTSTRAP} --describe --group billing"))
+@page.check(r"strandline link create.*--dry-run")
+def nothing_is_created(terminal, output):
+    return "orders" not in terminal.shell("kafka-topics.sh --list")
+
+
+@page.check(r"strandline link acls")
+def the_acls_are_copied(terminal, output):
+    return "User:app" in terminal.shell("kafka-acls.sh --list --topic orders")
+
+
+@page.check(r"strandline link status", under="Read the status")
+def the_group_may_move(terminal, output):
+    return "group billing: exact" in output
+
+
+@page.check(r"strandline link verify")
+def the_records_have_the_same_offsets(terminal, output):
+    copies = {topic: records(terminal, TARGET, topic) for topic in TOPICS}
+    return all(len(copies[topic]) == count and copies[topic] == records(terminal, SOURCE, topic) for topic, count in TOPICS.items())
+
+
+@page.before(r"strandline link promote", under="Cut over")
+def move_the_group(terminal):
+    consume(terminal, TARGET, 300)
+    if "read-only mirror" not in produce(terminal, TARGET, "payments", "early").stderr:
+        raise Failure("a mirror has accepted a record before its promotion")
+
+
+@page.check(r"strandline link promote", under="Cut over")
+def producers_continue_at_the_next_offset(terminal, output):
+    produce(terminal, TARGET, "payments", "moved")
+    is_compacted = "cleanup.policy=compact" in terminal.shell("kafka-topics.sh --describe --topic _schemas")
+    return is_compacted and any(re.fullmatch(r"0 100 \d+ +moved", record) for record in records(terminal, TARGET, "payments"))
+
+
+@page.check(r"kafka-consumer-groups.sh --describe")
+def the_group_has_continued(terminal, output):
+    return sum(map(int, re.findall(r"^billing +orders +\d+ +(\d+)", output, re.M))) == len(set(terminal.notes["consumed"])) == 700
+
+
+@page.before(r"strandline link status", under="Check the result")
+def forget_a_producer(terminal):
+    produce(terminal, SOURCE, "payments", "forgotten")
+
+
+@page.check(r"strandline link delete")
+def the_records_stay(terminal, output):
+    return records(terminal, TARGET, "orders") == records(terminal, SOURCE, "orders")
+
+
+@page.before(r"strandline link promote", under="Problems")
+def link_a_topic_with_a_running_producer(terminal):
+    terminal.shell(f"kafka-topics.sh --bootstrap-server {SOURCE} --create --topic orders-eu --partitions 1")
+    terminal.start(LATE_PRODUCER)
+    terminal.shell("strandline link create old --topics orders-eu")
+    terminal.wait_until("strandline link status old | grep -E '^orders-eu +active +1 +[1-9]'")
+
+
+@page.before(r"strandline link failover")
+def leave_records_behind(terminal):
+    terminal.kill(LATE_PRODUCER)
+    terminal.wait_until("strandline link verify old | grep '; 0 offset'")
+    terminal.shell("strandline link pause old")
+    terminal.shell(f"seq 20 | kafka-console-producer.sh --bootstrap-server {SOURCE} --topic orders-eu")
+
+
+@page.check(r"strandline link failover")
+def the_mirror_is_still_read_only(terminal, output):
+    return "at least 0" not in output and "read-only mirror" in produce(terminal, TARGET, "orders-eu", "early").stderr
+
+
+@page.before(r".*strandline migrate groups")
+def write_the_client_file_for_the_source(terminal):
+    terminal.shell(f"kafka-configs.sh --bootstrap-server {SOURCE} --alter --user admin --add-config 'SCRAM-SHA-512=[password=secret]'")
+    (terminal.directory / "kafka.properties").write_text(
+        """security.protocol=SASL_SSL
+ssl.truststore.location=kafka-ca.pem
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=ScramLoginModule required username="admin" password="secret";
+"""
+    )
+
+
+@page.check(r".*strandline migrate groups")
+def the_group_has_read_each_record_once(terminal, output):
+    """The group has read on the source, then on the target, and now reads the rest on the source."""
+    consume(terminal, SOURCE, 300)
+    return sorted(map(int, terminal.notes["consumed"])) == list(range(1, 1001))
