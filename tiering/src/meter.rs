@@ -20,6 +20,7 @@ use object_store::{
 use strandline_types::sync::Mutex;
 
 use crate::cost::Traffic;
+use crate::marker::{GENERATION_NAME, MARKER_NAME};
 use crate::store::{Access, StorePolicy, is_unsent};
 
 pub use accounts::{Account, as_check};
@@ -203,8 +204,16 @@ impl ObjectStore for MeteredStore {
             .ok()
             .filter(|_| has_body)
             .map_or(0, |r| r.range.end - r.range.start);
-        self.meter
-            .count_for(Account::of(location), Operation::Get, bytes, &result);
+        let account = Account::of(location);
+        // A new prefix has no marker and no generation, so "not found" is a valid response for those.
+        if matches!(result, Err(object_store::Error::NotFound { .. }))
+            && matches!(location.filename(), Some(MARKER_NAME | GENERATION_NAME))
+        {
+            self.meter.count_for(account, Operation::Get, 0, &Ok(()));
+        } else {
+            self.meter
+                .count_for(account, Operation::Get, bytes, &result);
+        }
         result
     }
 
@@ -290,5 +299,24 @@ impl MultipartUpload for MeteredUpload {
         let result = self.inner.abort().await;
         self.meter.count(Operation::AbortMultipart, 0, &result);
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::ObjectStoreExt;
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_missing_marker_is_no_error_but_another_missing_object_is() {
+        let meter = Arc::new(Meter::default());
+        let store = MeteredStore::new(Arc::new(InMemory::new()), meter.clone());
+        for name in [MARKER_NAME, GENERATION_NAME, "segments/0.log"] {
+            let key = Path::from(format!("prefix/{name}"));
+            assert!(store.get(&key).await.is_err());
+        }
+        assert_eq!(meter.read(Operation::Get), (2, 1, 0));
     }
 }
