@@ -52,7 +52,7 @@ fn credentials_go_only_to_the_addresses_of_their_connection() {
         "STRANDLINE_BOOTSTRAP_SERVER=OTHER strandline cluster balance",
         "echo bootstrap.servers=OTHER >b; strandline cluster balance --command-config b",
         "echo process.roles=controller >n; strandline kafka-metadata-quorum --command-config n add-controller",
-        "echo bootstrap.servers=OTHER | strandline kafka-topics --list --command-config /dev/stdin",
+        "echo bootstrap.servers=OTHER | strandline cluster balance --command-config /dev/stdin",
     ] {
         run(script, "another cluster than connection prod");
     }
