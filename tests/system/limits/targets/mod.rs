@@ -65,7 +65,7 @@ pub struct Targets {
     /// Consumers of the crowd.
     #[arg(long, default_value_t = 5000)]
     crowd_consumers: usize,
-    /// The bound of the crowd's resident memory: "Sizing" in docs/OPERATIONS.md, less the pools of producers.
+    /// The bound of the crowd's resident memory: "Memory" in docs/SIZING.md, less the pools of producers.
     #[arg(long, default_value_t = 1300)]
     crowd_megabytes: usize,
     /// The optimised broker that the part `overhead` compares with.
