@@ -1,4 +1,4 @@
-# The alerts about an outage of the object store. tests/deploy/alerts runs this file.
+# The alerts about an outage of the object store or of the quorum. tests/deploy/alerts runs this file.
 rule_files: [../../config/prometheus/rules.yml]
 evaluation_interval: 30s
 tests:
@@ -42,3 +42,23 @@ tests:
             exp_annotations:
               summary: unknown cannot tell how long /a can last through an outage of the object store.
               runbook: A disk would not last through an outage
+  - interval: 30s
+    input_series:
+      # Each of the three nodes has two other voters. Only "alone" is active and reaches neither.
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="alone"}', values: 1+0x9}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="majority"}', values: 1+0x9}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="follower"}', values: 0+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="alone",voter="2"}', values: 0+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="alone",voter="3"}', values: 0+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="majority",voter="2"}', values: 1+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="majority",voter="3"}', values: 0+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="follower",voter="2"}', values: 0+0x9}
+      - {series: 'strandline_quorum_voter_reachable{instance="follower",voter="3"}', values: 0+0x9}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: StrandlineControllerWithoutMajority
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: alone}
+            exp_annotations:
+              summary: "The active controller alone reaches no majority: no topic can be changed and no leader elected."
+              runbook: The quorum is lost
