@@ -117,8 +117,15 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
 
     let bar = ProgressBar::new(0);
     let progress = |done: usize, all: usize| {
+        if bar.is_finished() {
+            bar.reset();
+        }
         bar.set_length(all as u64);
         bar.set_position(done as u64);
+        // A full bar would hide the lines about the wait for the old cluster.
+        if done >= all {
+            bar.finish_and_clear();
+        }
     };
     let report = restore(&settings, &options, &progress).await;
     bar.finish_and_clear();
