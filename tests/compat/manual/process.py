@@ -52,11 +52,14 @@ class Process:
         self.reader.start()
 
     def read(self, master, log):
-        # Linux reports the end of the output as an error.
-        with open(master, "rb", buffering=0) as source, open(log, "ab", buffering=0) as copy, contextlib.suppress(OSError):
-            while data := source.read(65536):
-                self.raw += data
-                copy.write(data)
+        with open(master, "rb", buffering=0) as source, open(log, "ab", buffering=0) as copy:
+            # Linux reports the end of the output as an error.
+            with contextlib.suppress(OSError):
+                while data := source.read(65536):
+                    self.raw += data
+                    copy.write(data)
+            # A command such as `mv` closes its streams before it exits. Closing the terminal now would send it SIGHUP.
+            self.child.wait()
 
     def text(self):
         return screen(bytes(self.raw).decode(errors="replace"))
