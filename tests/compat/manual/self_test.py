@@ -118,7 +118,7 @@ class Running(unittest.TestCase):
         self.run_page("    export A=b\n    echo $A ~; test -t 1; test -t 2; echo c >&2\n\n```text\nb /home/demo\nc\n```\n")
 
     def test_a_command_may_close_its_streams_before_it_exits(self):
-        self.run_page("    echo; exec <&- >&- 2>&-; sleep 0.2\n")
+        self.run_page("    echo a; exec <&- >&- 2>&-; sleep 0.2\n")
 
     def test_a_wrong_word_fails(self):
         with self.assertRaisesRegex(Mismatch, r"- healthy\n\+ degraded"):
