@@ -75,7 +75,9 @@ impl ClientError {
     pub(crate) fn without_retry_of_tls(self) -> Self {
         match self {
             Self::Io { address, source }
-                if source.get_ref().is_some_and(|inner| inner.is::<TlsAlert>()) =>
+                if source
+                    .get_ref()
+                    .is_some_and(<dyn std::error::Error + Send + Sync>::is::<TlsAlert>) =>
             {
                 let reason = NEEDS_TLS.to_owned();
                 Self::Authentication { address, reason }

@@ -74,6 +74,8 @@ fn a_drill_reads_the_restore_point_changes_nothing_and_fails_on_any_corrupt_obje
     );
     assert!(files(&bucket) == before);
     node.stop();
+    let absent = "--override strandline.authority.secret=${file:absent}";
+    run(&node, &format!("{drill} {absent}")).unwrap();
 
     for part in [".log", "bundles/", "restore-points/"] {
         let (path, bytes) = before

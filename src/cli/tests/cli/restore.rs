@@ -31,8 +31,19 @@ fn a_restore_that_is_killed_again_and_again_ends_with_every_record() {
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!(report["topics"][0]["partitions"][0]["end_offset"], 1490);
     let name = format!("{}=t", report["topics"][0]["kafka_id"].as_str().unwrap());
-
     let mut lifetime = began.elapsed() / 2;
+
+    assert!(!report["warnings"].to_string().contains("voters"));
+    let voters = format!("controller.quorum.voters=1@{0}:9093,2@{0}:9094", node.host);
+    let of_two = node.run(
+        &[
+            &restore[..],
+            &["--dry-run", "--json", "--override", &voters],
+        ]
+        .concat(),
+    );
+    assert!(of_two.unwrap().contains("the 2 voters 1, 2"));
+
     while !node.path("logs/__cluster_metadata").exists()
         || node.path("logs/.restore-claim").exists()
     {

@@ -38,8 +38,16 @@ use crate::stop_signal::StopSignal;
 
 /// The properties of a file, with the environment and the overrides.
 pub(crate) fn load_properties(config: &Path, overrides: &[String]) -> Result<Properties, String> {
+    load_properties_where(config, overrides, |_| true)
+}
+
+fn load_properties_where(
+    config: &Path,
+    overrides: &[String],
+    is_wanted: fn(&str) -> bool,
+) -> Result<Properties, String> {
     let overrides = parse_overrides(overrides)?;
-    Properties::load(Some(config), environment(), &overrides).map_err(|error| {
+    Properties::load_where(Some(config), environment(), &overrides, is_wanted).map_err(|error| {
         let variables = environment().filter_map(|(name, _)| key_of_variable(&name));
         let replaced: Vec<_> = variables
             .chain(overrides.into_iter().map(|(key, _)| key))

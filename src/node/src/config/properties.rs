@@ -44,6 +44,17 @@ impl Properties {
         environment: impl IntoIterator<Item = (String, String)>,
         overrides: &[(String, String)],
     ) -> Result<Self, SettingsError> {
+        Self::load_where(file, environment, overrides, |_| true)
+    }
+
+    /// As [`Self::load`], for some keys. The other values are not checked, and their references are not resolved.
+    #[doc(hidden)]
+    pub fn load_where(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+        overrides: &[(String, String)],
+        is_wanted: fn(&str) -> bool,
+    ) -> Result<Self, SettingsError> {
         let mut properties = Self::default();
         if let Some(path) = file {
             let failed = |reason: String| SettingsError::File {
@@ -63,7 +74,9 @@ impl Properties {
         for (key, value) in overrides {
             properties.set(key.clone(), value.clone(), PropertySource::Override);
         }
-        for (key, value) in environment.bitnami_defaults(&properties.resolved()?) {
+        properties.values.retain(|key, _| is_wanted(key));
+        let defaults = environment.bitnami_defaults(&properties.resolved()?);
+        for (key, value) in defaults.into_iter().filter(|(key, _)| is_wanted(key)) {
             properties.set(key, value, PropertySource::Environment);
         }
         properties.warnings = environment.warnings();

@@ -90,7 +90,7 @@ pub enum SaslError {
         user: String,
         authorization_id: String,
     },
-    #[error("the nonce is not the one of this exchange")]
+    #[error("the nonce is not the one of this exchange (SCRAM needs librdkafka 2.6.1 or later)")]
     Nonce,
     #[error(transparent)]
     Token(TokenError),

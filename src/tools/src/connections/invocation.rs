@@ -36,9 +36,8 @@ impl Invocation {
             .subcommand()
             .and_then(|(name, matches)| Some(Self::of(command.find_subcommand(name)?, matches)));
         let mut found = inner.unwrap_or_default();
-        found.path = format!("{} {}", command.get_name(), found.path)
-            .trim_end()
-            .to_owned();
+        let path = format!("{} {}", command.get_name(), found.path);
+        path.trim_end().clone_into(&mut found.path);
         for id in command.get_arguments().map(|one| one.get_id().as_str()) {
             found.accepted.insert(id.to_owned());
             if matches.value_source(id) == Some(ValueSource::CommandLine) {

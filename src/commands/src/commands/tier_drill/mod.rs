@@ -100,11 +100,15 @@ async fn interruption() -> Result<(), String> {
 
 /// A single node in `directory`, with the stores of the operator's file.
 fn settings(arguments: &TierDrill, directory: &Path) -> Result<Settings, String> {
-    let mut properties = super::load_properties(&arguments.config, &arguments.overrides)?;
-    properties.values.retain(|key, _| {
+    // A copy of a node's file may refer to secrets that this machine lacks.
+    let is_needed = |key: &str| {
         let is_for_writes = key.ends_with(".create.bucket") || key.ends_with(".adopt");
-        key == POINT_KEY || key.starts_with(STORE_PREFIX) && !is_for_writes
-    });
+        key == POINT_KEY
+            || key.starts_with("config.providers")
+            || key.starts_with(STORE_PREFIX) && !is_for_writes
+    };
+    let mut properties =
+        super::load_properties_where(&arguments.config, &arguments.overrides, is_needed)?;
     let logs = directory.join("log");
     let cache = directory.join("cache").display().to_string();
     for (key, value) in [

@@ -47,7 +47,7 @@ use uuid::Uuid;
 
 use self::directories::Directories;
 use self::identity::{add_identity, first_leader_epoch};
-use self::objections::objections;
+use self::objections::{even_quorum, objections};
 use crate::{PointList, ensure};
 
 pub use self::directories::check_no_restore;
@@ -191,6 +191,7 @@ impl Restore<'_> {
         } else {
             self.restore_point(claim, points, &directories).await?
         };
+        warnings.extend(even_quorum(self.settings));
         report.warnings.splice(..0, warnings);
         report.read_only = options.is_read_only;
         Ok(report)

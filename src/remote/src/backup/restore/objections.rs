@@ -49,3 +49,14 @@ pub(super) async fn objections(
     all.extend(join_all(probes).await.into_iter().flatten());
     all
 }
+
+/// The warning for a file that has probably missed a change of the voters.
+pub(super) fn even_quorum(settings: &Settings) -> Option<String> {
+    let count = settings.voters.len();
+    (count > 0 && count.is_multiple_of(2)).then(|| {
+        let voters = Vec::from_iter(settings.voters.keys().map(ToString::to_string)).join(", ");
+        format!(
+            "the new quorum has the {count} voters {voters} from controller.quorum.voters, and stops if half of them fail. Check that the list is complete"
+        )
+    })
+}
