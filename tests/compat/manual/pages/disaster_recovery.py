@@ -42,6 +42,7 @@ def lose_the_cluster(terminal: Terminal) -> None:
 
 page = Page("docs/DISASTER-RECOVERY.md", cluster_with_remote_segments, is_task_page=True)
 page.expect(STATUS, within=60)
+page.expect(STATUS, under=RESTORE, exact=r"voters .*")
 page.expect(r"strandline tier restore node1.properties --dry-run", exact=r"Topic (events|orders): .* offsets")
 page.expect(r"strandline tier restore-points node1", within=90)
 page.expect(r"kafka-consumer-groups.sh --describe", exact=r"50 100 50", within=30)
