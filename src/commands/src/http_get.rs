@@ -326,10 +326,14 @@ pub fn body_of_success(
 ) -> Result<String, String> {
     match response {
         (200, body) => Ok(body),
-        (status, body) => Err(format!(
-            "{} responded with {status}: {body}",
-            url(address, path)?
-        )),
+        (status, body) => {
+            let reason = text_field(&body, "reason").filter(|_| status == 503);
+            let reason = reason.unwrap_or(body);
+            Err(format!(
+                "{} responded with {status}: {reason}",
+                url(address, path)?
+            ))
+        }
     }
 }
 

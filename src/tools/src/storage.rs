@@ -88,6 +88,8 @@ struct Node {
     metadata_dir: PathBuf,
     is_controller: bool,
     has_voters: bool,
+    /// The file is for one of several brokers with ZooKeeper, each of which would found its own cluster.
+    expects_zookeeper: bool,
 }
 
 impl Node {
@@ -109,7 +111,13 @@ impl Node {
             .ok_or_else(|| Failure::stderr("log.dirs: names no directory"))?;
         let roles = text("process.roles").unwrap_or_default();
         let id = properties.number("broker.id", 1)?;
+        let is_set = |key| properties.get(key).is_some_and(|value| !value.is_empty());
+        let expects_zookeeper = is_set("zookeeper.connect")
+            && !is_set("controller.quorum.voters")
+            && !is_set("controller.quorum.bootstrap.servers")
+            && properties.number("default.replication.factor", 1)? > 1;
         Ok(Self {
+            expects_zookeeper,
             id: properties.number("node.id", id)?,
             log_dirs,
             metadata_dir,
@@ -273,6 +281,13 @@ fn format(node: &Node, options: &Format) -> Outcome {
     if left.is_empty() {
         println!("All of the log directories are already formatted.");
         return Ok(());
+    }
+    if node.expects_zookeeper && left.len() == node.directories().len() {
+        return Err(Failure::stderr(format!(
+            "zookeeper.connect: Strandline has no ZooKeeper, so each broker with this file would found a cluster of its own. \
+             `strandline check {}` prints the lines to use instead.",
+            options.config.display()
+        )));
     }
     // The directory of the metadata is the last one: where it is formatted, all are.
     left.sort_by_key(|directory| *directory == node.metadata_dir);

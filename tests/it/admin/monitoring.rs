@@ -94,7 +94,13 @@ async fn every_metric_of_the_dashboards_and_alerts_is_in_a_scrape() {
     let lag = r#"kafka_consumergroup_lag{group="c",topic="t",partition="0"} 600"#;
     assert!(page.contains(lag), "the group is in the cold tier: {page}");
     let samples = page.lines().filter(|l| !l.starts_with('#'));
-    let served: BTreeSet<&str> = samples.filter_map(|l| l.split(['{', ' ']).next()).collect();
+    let mut served: BTreeSet<&str> = samples.filter_map(|l| l.split(['{', ' ']).next()).collect();
+    // A single node has no other voter, so this family has no sample.
+    let of_voters = "strandline_quorum_voter_reachable";
+    served.extend(
+        page.contains(&format!("# TYPE {of_voters} "))
+            .then_some(of_voters),
+    );
     let queries = queries();
     assert!(queries.len() > 40, "{} queries", queries.len());
     for (file, query) in queries {

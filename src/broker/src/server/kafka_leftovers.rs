@@ -26,11 +26,15 @@ pub(crate) fn check_kafka_leftovers(settings: &Settings) -> Result<(), SettingsE
     let logs = settings.log_dirs.iter().map(PathBuf::as_path);
     let logs = logs.filter(|_| settings.roles.broker || !has_metadata);
     let mut directories: Vec<_> = logs.map(|path| ("log.dirs", path)).collect();
+    let log_count = directories.len();
     directories.push((metadata_property(settings), metadata_parent(settings)));
-    for (property, directory) in &directories {
+    for (index, (property, directory)) in directories.iter().enumerate() {
+        // A broker sets unknown partitions aside at each start, and deletes them later. So Kafka's
+        // partitions are in a directory that is new to the broker.
+        let may_be_new = !has_metadata || index < log_count;
         let mode = if is_of_zookeeper_mode(directory) {
             "ZooKeeper"
-        } else if !has_metadata && has_kafka_log(directory) {
+        } else if may_be_new && has_kafka_log(directory) {
             "KRaft"
         } else {
             continue;

@@ -14,6 +14,7 @@ use strandline_client::{
 };
 use strandline_tools::client_options;
 use strandline_types::sync::Mutex;
+use strandline_wire::ErrorCode;
 use strandline_wire::batch::RecordToWrite;
 use strandline_wire::special_timestamp::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED};
 
@@ -29,6 +30,8 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// Only a full segment is uploaded. With this size, at least one partition fills a segment.
 const MIN_BYTES: u64 = PARTITIONS as u64 * SEGMENT_BYTES;
 const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest wait for the next record.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(bootstrap: Option<String>, pages: &Pages, bytes: u64) -> Result<(), String> {
     if bytes < MIN_BYTES {
@@ -320,12 +323,21 @@ async fn read_back(
         let mut consumer =
             Consumer::assign(cluster.clone(), topic, partition, None, EARLIEST, options);
         let mut next = 0;
+        let mut read_at = tokio::time::Instant::now();
         while next < end {
+            if read_at.elapsed() > READ_TIMEOUT {
+                return Err(ClientError::Broker {
+                    what: format!("reading {topic}-{partition} at offset {next}"),
+                    code: ErrorCode::RequestTimedOut,
+                    message: Some("`strandline cluster status` checks the object store".into()),
+                });
+            }
             for consumed in consumer.poll(Duration::from_secs(1)).await? {
                 let value = consumed.record.value.unwrap_or_default();
                 digest.add(&value);
                 progress.inc(value.len() as u64);
                 next = consumed.record.offset + 1;
+                read_at = tokio::time::Instant::now();
             }
         }
         digests.insert(partition, digest);

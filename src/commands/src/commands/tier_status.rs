@@ -8,7 +8,7 @@ use std::fmt;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
-use strandline_broker::operations::{ClusterTierStatus, ScrubCoverage};
+use strandline_broker::operations::{ClusterReport, ClusterTierStatus, ScrubCoverage};
 
 use self::screen::Detail;
 use self::summary::summary;
@@ -85,7 +85,8 @@ async fn report(
     status.partitions = merged(status.partitions, topic);
     let is_short = topic.is_some() && status.partitions.len() <= SCREEN_PARTITIONS;
     if detail == Detail::Summary && !json && !is_short {
-        println!("{}", summary(&status, now_ms()).join("\n"));
+        let faults = store_faults(pages, &mut status.warnings).await;
+        println!("{}", summary(&status, &faults, now_ms()).join("\n"));
         return Ok(());
     }
     status
@@ -118,6 +119,29 @@ async fn report(
         }
     }
     Ok(())
+}
+
+/// The stores that fail their brokers' checks. A partition reports an error only if it has work to do.
+async fn store_faults(pages: &Pages, warnings: &mut Vec<String>) -> Vec<String> {
+    let report = pages
+        .call::<ClusterReport>("GET", "/cluster/status", &[])
+        .await;
+    let stores = report.and_then(|report| {
+        let older = || "the broker runs an older release".to_owned();
+        report.stores.ok_or_else(older)
+    });
+    let checked = stores
+        .map(|stores| stores.checked)
+        .unwrap_or_else(|reason| {
+            warnings.push(format!("the object stores were not checked: {reason}"));
+            Vec::new()
+        });
+    let faults = checked.iter().filter_map(|status| {
+        let reason = &status.failing.first()?.reason;
+        let brokers = screen::counted(status.failing.len(), "broker");
+        Some(format!("{} fails for {brokers}: {reason}", status.store))
+    });
+    faults.collect()
 }
 
 /// The progress of the background scrub.

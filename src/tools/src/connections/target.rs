@@ -148,6 +148,8 @@ impl Request {
             target.address = Some(address);
             target.origin = Origin::Variable(protocol.variable());
         }
+        let is_in_option = self.address.is_some()
+            || self.property_address.is_some() && target.origin == Origin::Command;
         if protocol == Protocol::Kafka && target.address.is_none() {
             let of_file = || servers_in(target.client_file.as_deref()?);
             target.address = self.property_address.or_else(of_file);
@@ -155,7 +157,11 @@ impl Request {
         if self.connection.is_some() {
             return Ok(target);
         }
-        if target.address.is_some() {
+        // A script that names its connection must not follow a leftover variable or a client file elsewhere.
+        let must_be_selected = !is_in_option
+            && self.fallback == Fallback::Connection
+            && around.variable(CONNECTION_VARIABLE).is_some();
+        if target.address.is_some() && !must_be_selected {
             return target.adopt_selected(protocol, around);
         }
         if self.fallback == Fallback::Local {

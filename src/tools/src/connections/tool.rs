@@ -94,10 +94,14 @@ async fn cluster_id(target: &Target, address: &str) -> Option<String> {
     let properties = properties.unwrap_or_default();
     let mut options =
         client_settings::options(&properties, "strandline", ClientKind::Admin).ok()?;
-    // One attempt for each address.
+    // One attempt for each address, side by side, because a broker may hang.
     options.api_timeout = Duration::ZERO;
-    let metadata = Cluster::new(address, options).metadata(Some(&[])).await;
-    Some(metadata.ok()?.cluster_id?.to_string())
+    let attempts = address.split(',').map(|one| {
+        let cluster = Cluster::new(one, options.clone());
+        Box::pin(async move { cluster.metadata(Some(&[])).await })
+    });
+    let (metadata, _) = futures::future::select_ok(attempts).await.ok()?;
+    Some(metadata.cluster_id?.to_string())
 }
 
 /// Adds a hint if the tool has failed for lack of the client file that a connection has.

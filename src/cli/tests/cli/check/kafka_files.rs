@@ -77,6 +77,22 @@ fn kafkas_data_is_named_and_left_alone() {
 }
 
 #[test]
+fn kafkas_data_is_rejected_when_it_is_added_to_a_node_that_has_run() {
+    let mut node = Node::new();
+    node.configure(&format!("strandline.cluster.id={CLUSTER}"));
+    node.start();
+    node.stop();
+    node.configure(&format!(
+        "strandline.cluster.id={CLUSTER}\nlog.dirs=logs,kafka"
+    ));
+    write(&node, "kafka/meta.properties", KRAFT_META);
+    write(&node, "kafka/orders-0/partition.metadata", KAFKA_PARTITION);
+    let before = tree(&node.path("kafka"));
+    assert!(start_error(&mut node).contains("kafka holds the data of Apache Kafka"));
+    assert_eq!(tree(&node.path("kafka")), before);
+}
+
+#[test]
 fn a_directory_that_kafka_has_only_formatted_passes() {
     let node = Node::new();
     three_voters(&node, "");
@@ -121,6 +137,15 @@ fn the_lines_in_place_of_zookeeper_connect_make_one_cluster() {
         write(node, "server.properties", &given);
         let error = start_error(node);
         assert!(error.starts_with("zookeeper.connect: "), "{error}");
+        let format = [
+            "kafka-storage",
+            "format",
+            "-t",
+            CLUSTER,
+            "-c",
+            "server.properties",
+        ];
+        assert!(node.run(&format).unwrap_err().contains("no ZooKeeper"));
         assert!(!node.path("logs").exists());
         let kept = given.lines();
         let kept = kept.filter(|line| !line.starts_with("zoo") && !line.starts_with("listeners"));

@@ -55,6 +55,14 @@ fn the_demo_and_the_status_end_with_a_few_plain_lines() {
     assert!(json.contains("DELETES"), "{json}");
     let cost = shown("tier cost");
     assert!(!cost.contains("DELETES") && !cost.contains("$<"), "{cost}");
+
+    // No upload is pending, so only the brokers' checks of the store notice its loss.
+    let bucket = scratch.directory.path().join("dev/remote");
+    std::fs::rename(&bucket, bucket.with_extension("gone")).unwrap();
+    let status = crate::node::eventually("the store fails", || {
+        Some(shown("tier status")).filter(|status| status.starts_with("store: "))
+    });
+    assert!(status.contains("\nnot ok: "), "{status}");
 }
 
 #[test]

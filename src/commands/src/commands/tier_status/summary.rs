@@ -16,8 +16,13 @@ const MAX_KINDS: usize = 3;
 const END_CHARACTERS: usize = 120;
 
 /// `status` has one entry for each partition.
-pub(super) fn summary(status: &ClusterTierStatus, now_ms: i64) -> Vec<String> {
-    let mut lines = errors(&status.partitions, now_ms);
+pub(super) fn summary(
+    status: &ClusterTierStatus,
+    store_faults: &[String],
+    now_ms: i64,
+) -> Vec<String> {
+    let mut lines = notes("store", store_faults);
+    lines.extend(errors(&status.partitions, now_ms));
     lines.extend(notes("warning", &status.warnings));
     if !status.unreported.is_empty() {
         lines.push(format!(
@@ -32,7 +37,7 @@ pub(super) fn summary(status: &ClusterTierStatus, now_ms: i64) -> Vec<String> {
     }
     let scrub = status.scrub.iter().filter(|scrub| scrub.segments > 0);
     lines.extend(scrub.map(|scrub| scrub_progress(scrub, now_ms)));
-    lines.push(verdict(status));
+    lines.push(verdict(status, store_faults));
     lines
 }
 
@@ -145,7 +150,7 @@ fn totals(partitions: &[PartitionTierStatus]) -> [String; 4] {
     ]
 }
 
-fn verdict(status: &ClusterTierStatus) -> String {
+fn verdict(status: &ClusterTierStatus, store_faults: &[String]) -> String {
     let partitions = &status.partitions;
     let failing = partitions.iter().filter(|p| p.last_error.is_some()).count();
     let faults = status.scrub.as_ref().map_or(0, |scrub| scrub.faults);
@@ -154,6 +159,8 @@ fn verdict(status: &ClusterTierStatus) -> String {
     if failing > 0 {
         let all = counted(partitions.len(), "partition");
         format!("not ok: errors in {failing} of {all}")
+    } else if !store_faults.is_empty() {
+        "not ok: an object store fails".to_owned()
     } else if faults > 0 {
         let faults = counted(faults as usize, "fault");
         format!("not ok: the scrub has found {faults}; see `strandline tier scrub`")
@@ -206,7 +213,7 @@ mod tests {
             ))
         });
         assert_eq!(
-            summary(&failing, 0),
+            summary(&failing, &[], 0),
             [
                 "error in 600 partitions of 300 topics: taa-0, taa-1, tab-0 and 597 more",
                 "    copy: taa: segments/taa/0/0.log: connection refused",
@@ -225,7 +232,7 @@ mod tests {
             cluster(|topic, _| Some(format!("copy: {} x{topic}", "é\n".repeat(2000))));
         failing.unreported = (0..300).map(|n| (topic(n), vec![2, 3])).collect();
         failing.warnings = (0..30).map(|id| format!("broker {id} is down")).collect();
-        let lines = summary(&failing, 0);
+        let lines = summary(&failing, &[], 0);
         assert!(rows_of_80_columns(&lines) <= 24, "{lines:#?}");
         let text = lines.join("\n");
         for part in [
@@ -241,13 +248,14 @@ mod tests {
     #[test]
     fn only_a_complete_status_without_faults_is_ok() {
         let mut healthy = cluster(|_, _| None);
-        assert_eq!(verdict(&healthy), "ok: no partition reports an error");
+        assert_eq!(verdict(&healthy, &[]), "ok: no partition reports an error");
+        assert!(verdict(&healthy, &["s3://b fails".into()]).starts_with("not ok"));
         healthy.evictions.push("broker 1: /data".into());
-        assert!(verdict(&healthy).starts_with("ok, but"));
+        assert!(verdict(&healthy, &[]).starts_with("ok, but"));
         healthy.unreported.insert("taa".into(), vec![2]);
-        assert!(verdict(&healthy).starts_with("unknown"));
+        assert!(verdict(&healthy, &[]).starts_with("unknown"));
         healthy.partitions[7].copy_lag_ms = MAX_COPY_LAG_MS + 1;
-        assert!(verdict(&healthy).starts_with("not ok: uploads are"));
-        assert!(verdict(&ClusterTierStatus::default()).starts_with("no topic is tiered"));
+        assert!(verdict(&healthy, &[]).starts_with("not ok: uploads are"));
+        assert!(verdict(&ClusterTierStatus::default(), &[]).starts_with("no topic is tiered"));
     }
 }

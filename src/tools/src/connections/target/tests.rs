@@ -58,7 +58,9 @@ fn an_option_overrides_a_variable_and_a_variable_the_current_connection() {
         ("COMMAND_CONFIG=/v", "a:1,a:2 /v"),
         ("COMMAND_CONFIG=", "a:1,a:2 own"),
         ("CONNECTION=b", "b:1 -"),
-        ("CONNECTION=b BOOTSTRAP_SERVER=v:1", "v:1 -"),
+        ("CONNECTION=a BOOTSTRAP_SERVER=a:2", "a:2 own"),
+        ("CONNECTION=none BOOTSTRAP_SERVER=v:1", "v:1 -"),
+        ("CONNECTION=b property=p:1", "p:1 -"),
         ("address=o:1 BOOTSTRAP_SERVER=v:1", "o:1 -"),
         ("property=p:1", "p:1 -"),
         ("property=p:1 BOOTSTRAP_SERVER=v:1", "v:1 -"),
@@ -100,6 +102,12 @@ fn two_clusters_in_one_command_are_an_error() {
     for (protocol, words, expected) in [
         (Protocol::Http, "BOOTSTRAP_SERVER=b:1", "another cluster"),
         (Protocol::Kafka, "HTTP=b:3", "another cluster"),
+        (Protocol::Http, "CONNECTION=a HTTP=v:1", "another cluster"),
+        (
+            Protocol::Kafka,
+            "CONNECTION=b BOOTSTRAP_SERVER=v:1",
+            "another cluster",
+        ),
         (Protocol::Http, "CONNECTION=b", "has no --http address"),
         (Protocol::Kafka, "connection=a address=b:1", "not among"),
     ] {
