@@ -1,7 +1,8 @@
 """Compares the output on a page with that of a run.
 
 Words must be equal. Numbers with their units, times, ids, temporary paths, blank lines and column widths may vary, and so may the
-plural of the word after a number. A line with only `…` stands for any number of lines.
+plural of the word after a number. A count of 0 before a word must stay 0, as in "0 offline". A line with only `…` stands for any
+number of lines.
 """
 
 import dataclasses
@@ -19,9 +20,10 @@ VARIABLE_PARTS = [
     # Kafka's ids are 16 bytes in base64, whose last character has four zero bits.
     (r"(?<![A-Za-z0-9])(?=(?:[a-z0-9_-]*[A-Z]){2})[\w-]{21}[AQgw](?!\w)", "<id>"),
     # A hexadecimal id may happen to have only digits, so it counts as a number.
-    (r"\b[0-9a-f]{8,}\b(?!\.\d)", "0"),
+    (r"\b[0-9a-f]{8,}\b(?!\.\d)", "1"),
     (rf"(?<![A-Za-z\d]){NUMBER} ?{DURATION}(?: \d+ ?{DURATION})*", "<duration>"),
     (rf"(?<![A-Za-z\d]){NUMBER} ?{SIZE}", "<size>"),
+    (r"(?<![^ (])0(?= [a-z])", "<zero>"),
     (rf"(?<![A-Za-z\d]){NUMBER}", "<number>"),
     (r"(<number> [a-z]+?)s\b", r"\1"),
     (r"([-=─])\1{3,}", "<rule>"),

@@ -95,6 +95,8 @@ class Parser:
             if not self.previous:
                 raise Failure(f"line {start + 1}: no command has produced this output; put it directly after an indented command")
             self.previous.output = Output(lines, start, indent)
+        elif not language:
+            raise Failure(f"line {start + 1}: name the block's language; only a `text` block is compared as an output")
         elif language in ("sh", "bash", "shell", "console") or any(re.match(rf"\W*({TOOL})", line) for line in lines):
             raise Failure(f"line {start + 1}: fenced blocks are for output; indent commands")
         self.previous = None

@@ -37,7 +37,7 @@ class Runner:
     def __init__(self, arguments, broker):
         self.arguments = arguments
         self.broker = broker
-        self.passed = self.failed = 0
+        self.passed = self.failed = self.elsewhere = 0
 
     def fail(self, title, reason):
         self.failed += 1
@@ -93,8 +93,12 @@ class Runner:
                 self.fail(title, describe(error))
                 return
         else:
-            self.passed += 1
-            print(f"ok      {title}", flush=True)
+            if scripts := step.values("elsewhere"):
+                self.elsewhere += 1
+                print(f"left to {scripts[0].script}: {title}", flush=True)
+            else:
+                self.passed += 1
+                print(f"ok      {title}", flush=True)
         if self.arguments.verbose and step.output:
             print(step.output, flush=True)
 
@@ -144,5 +148,6 @@ def main(description):
     if not arguments.pages:
         for name in sorted(modules() - set(map(module_name, all_pages()))):
             runner.fail(f"tests/compat/manual/pages/{name}.py", "the module has no page")
+    print(f"{runner.elsewhere} commands are left to other suites")
     print(f"documents: {runner.passed} passed, {runner.failed} failed")
-    return int(runner.failed > 0 or runner.passed < (1 if arguments.pages else MIN_COMMANDS))
+    return int(runner.failed > 0 or runner.passed + runner.elsewhere == 0 or (not arguments.pages and runner.passed < MIN_COMMANDS))

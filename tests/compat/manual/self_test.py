@@ -52,7 +52,7 @@ class Parsing(unittest.TestCase):
     def test_malformed_pages_fail(self):
         output = "```text\nok\n```\n"
         without_command = (output, f"    echo ok\n\nProse.\n\n{output}", f"    a.b=c\n\n{output}")
-        for page in (*without_command, "```sh\nls\n```\n", "    cat <<END\n", "```\n"):
+        for page in (*without_command, "```sh\nls\n```\n", "```\nok\n```\n", "    cat <<END\n", "```\n"):
             with self.subTest(page), self.assertRaises(Failure):
                 parse(page)
 
@@ -79,6 +79,7 @@ class Comparing(unittest.TestCase):
             ("3 brokers, healthy", "3 brokers, degraded"),
             ("node1.properties", "node2.properties"),
             ("lag 3 s", "lag 3 B"),
+            ("54 partitions, 0 under-replicated", "54 partitions, 9 under-replicated"),
             ("Isr: 1,2,3", "Isr: 1,2"),
             ("a", "a\nb"),
             ("a\nb", "a"),

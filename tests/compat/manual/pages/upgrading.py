@@ -17,6 +17,7 @@ def cluster_at_level_3(terminal):
 page = Page("docs/UPGRADING.md", cluster_at_level_3, is_task_page=True)
 page.expect(r"strandline upgrade status", within=30)
 page.expect(r"strandline upgrade status", nth=1, exact=r"strandline.version is \d+")
+page.expect(r"kafka-features.sh upgrade --feature strandline.version", exact=r"upgraded to \d+")
 
 
 @page.check(r"strandline upgrade status", nth=2)
