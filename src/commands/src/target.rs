@@ -92,7 +92,8 @@ fn choose(invocation: &Invocation) -> Result<(Vec<OsString>, Clusters), Failure>
     }
     let target = request.clone().resolve()?;
     let missing = target.missing_options(&request, "--http");
-    let is_known = target.address.is_some() || !has_node_file;
+    // Otherwise the command takes its address from a node's file that cannot be read ahead.
+    let is_known = !has_node_file || request.address.is_some() || target.connection.is_some();
     if invocation.is_destructive() && target.is_announced() && is_known {
         return Ok((missing, Clusters::Announced(target)));
     }

@@ -8,7 +8,9 @@ use std::fmt;
 
 use indicatif::HumanBytes;
 use strandline_broker::PartitionTierStatus;
-use strandline_broker::operations::{ClusterReport, ClusterTierStatus, ScrubCoverage};
+use strandline_broker::operations::{
+    ClusterReport, ClusterStores, ClusterTierStatus, ScrubCoverage,
+};
 
 use self::screen::Detail;
 use self::summary::summary;
@@ -130,13 +132,15 @@ async fn store_faults(pages: &Pages, warnings: &mut Vec<String>) -> Vec<String> 
         let older = || "the broker runs an older release".to_owned();
         report.stores.ok_or_else(older)
     });
-    let checked = stores
-        .map(|stores| stores.checked)
-        .unwrap_or_else(|reason| {
-            warnings.push(format!("the object stores were not checked: {reason}"));
-            Vec::new()
-        });
-    let faults = checked.iter().filter_map(|status| {
+    let stores = stores.unwrap_or_else(|reason| {
+        warnings.push(format!("the object stores were not checked: {reason}"));
+        ClusterStores::default()
+    });
+    if !stores.unreported.is_empty() {
+        let brokers = screen::some_of(stores.unreported.iter().map(ToString::to_string));
+        warnings.push(format!("these brokers have checked no store: {brokers}"));
+    }
+    let faults = stores.checked.iter().filter_map(|status| {
         let reason = &status.failing.first()?.reason;
         let brokers = screen::counted(status.failing.len(), "broker");
         Some(format!("{} fails for {brokers}: {reason}", status.store))
