@@ -26,10 +26,16 @@ fn corrupt(node: &Path, byte: usize, bits: u8) -> (PathBuf, Vec<u8>) {
 
 /// Reads until the first error. No record before it may be wrong or missing. A new leader returns no
 /// records until its followers have fetched.
-async fn read_until_error(mut client: Client) {
+async fn read_until_error(client: Client) {
+    read_until_error_or(i64::MAX, client).await;
+}
+
+async fn read_until_error_or(end_offset: i64, mut client: Client) {
     let mut offset = 0;
     let wait = Duration::from_secs(20);
-    while let Ok(records) = client.fetch("t", 0, offset, 100_000, wait).await {
+    while offset < end_offset
+        && let Ok(records) = client.fetch("t", 0, offset, 100_000, wait).await
+    {
         assert!(!records.is_empty(), "no error and no record at {offset}");
         for record in records {
             assert_eq!(
@@ -200,7 +206,8 @@ async fn missing_records_are_neither_skipped_nor_uploaded_while_another_replica_
         )
         .await
     );
-    read_until_error(cluster.client(leader).await).await;
+    // The upload finds the gap too, so the bucket may already have an intact replica's segment.
+    read_until_error_or(500, cluster.client(leader).await).await;
     let after = cluster
         .wait_for("t", "another one leads", |state| {
             state.leader >= 0 && state.leader != leader
