@@ -72,6 +72,13 @@ impl LogDir {
     #[doc(hidden)]
     pub const TOPIC_DELETED: &str = "topic-deleted";
 
+    /// Java begins a properties file with a comment, and Strandline writes none.
+    #[doc(hidden)]
+    pub fn is_formatted_by_kafka(path: &Path) -> bool {
+        let file = path.join(crate::log_dir::META_PROPERTIES);
+        fs::read(file).is_ok_and(|bytes| bytes.starts_with(b"#"))
+    }
+
     /// Whether Apache Kafka has created a partition's directory. Kafka's `partition.metadata` ends
     /// with the topic id, and every release of Strandline adds a newline.
     #[doc(hidden)]

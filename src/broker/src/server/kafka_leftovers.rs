@@ -31,7 +31,8 @@ pub(crate) fn check_kafka_leftovers(settings: &Settings) -> Result<(), SettingsE
     for (index, (property, directory)) in directories.iter().enumerate() {
         // A broker sets unknown partitions aside at each start, and deletes them later. So Kafka's
         // partitions are in a directory that is new to the broker. A start searches no other one.
-        let may_be_new = !has_metadata || index < log_count && is_formatted_by_kafka(directory);
+        let may_be_new =
+            !has_metadata || index < log_count && LogDir::is_formatted_by_kafka(directory);
         let mode = if is_of_zookeeper_mode(directory) {
             "ZooKeeper"
         } else if may_be_new && has_kafka_log(directory) {
@@ -52,11 +53,6 @@ pub(crate) fn check_kafka_leftovers(settings: &Settings) -> Result<(), SettingsE
 fn is_of_zookeeper_mode(directory: &Path) -> bool {
     let properties = LogDir::meta_properties(directory);
     properties.get("version").is_some_and(|text| text == "0")
-}
-
-/// Java begins a properties file with a comment, and Strandline writes none.
-fn is_formatted_by_kafka(directory: &Path) -> bool {
-    fs::read(directory.join("meta.properties")).is_ok_and(|bytes| bytes.starts_with(b"#"))
 }
 
 /// Whether Kafka has run its quorum in the directory, or has created a partition there.

@@ -65,7 +65,7 @@ pub async fn run(arguments: TierDrill) -> Result<(), String> {
     let mut server = None;
     let result = tokio::select! {
         result = Box::pin(drill(&arguments, settings, &mut server, &mut report)) => result,
-        result = interruption() => result,
+        reason = interruption() => Err(reason),
     };
     if let Some(server) = server {
         server.shutdown().await;
@@ -86,16 +86,18 @@ pub async fn run(arguments: TierDrill) -> Result<(), String> {
     }
 }
 
-/// Lets the drill remove its directory.
-async fn interruption() -> Result<(), String> {
-    let listen = |kind| signal(kind).map_err(|e| format!("no signal handlers: {e}"));
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
+/// Lets the drill remove its directory. Returns the reason for which the drill ends.
+async fn interruption() -> String {
+    let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
+    let (mut interrupt, mut terminate) = match signals {
+        [Ok(interrupt), Ok(terminate)] => (interrupt, terminate),
+        [Err(error), _] | [_, Err(error)] => return format!("no signal handlers: {error}"),
+    };
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
-    Err("interrupted by a signal".to_owned())
+    "interrupted by a signal".to_owned()
 }
 
 /// A single node in `directory`, with the stores of the operator's file.
