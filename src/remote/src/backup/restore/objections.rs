@@ -54,7 +54,8 @@ pub(super) async fn objections(
 pub(super) fn even_quorum(settings: &Settings) -> Option<String> {
     let count = settings.voters.len();
     (count > 0 && count.is_multiple_of(2)).then(|| {
-        let voters = Vec::from_iter(settings.voters.keys().map(ToString::to_string)).join(", ");
+        let ids: Vec<_> = settings.voters.keys().map(ToString::to_string).collect();
+        let voters = ids.join(", ");
         format!(
             "the new quorum has the {count} voters {voters} from controller.quorum.voters, and stops if half of them fail. Check that the list is complete"
         )
