@@ -12,10 +12,10 @@ use rand::seq::{IteratorRandom, SliceRandom};
 use strandline_wire::batch::{BATCH_HEADER_BYTES, split_batches};
 use strandline_wire::special_timestamp::EARLIEST;
 
-use crate::client::{Protocol, Unavailable};
+use crate::client::{FetchPlan, Protocol, Unavailable};
 use crate::cluster::NodeId;
 use crate::layout::{name_of, partition_of};
-use crate::model::TopicId;
+use crate::model::{Isolation, TopicId};
 use crate::operations::Worker;
 use crate::settings::{CleanupPolicy, Retention, TopicSettings};
 
@@ -54,7 +54,8 @@ impl Worker<'_> {
         let batches = split_batches(&intact)
             .map_while(Result::ok)
             .filter(|(_, header)| !header.is_control() && header.base_offset >= start);
-        if let Some((at, header)) = batches.choose(&mut self.rng) {
+        let chosen = batches.choose(&mut self.rng);
+        if let Some((at, header)) = &chosen {
             let at = at + self.rng.random_range(BATCH_HEADER_BYTES..header.size());
             self.event(format!("corrupt byte {at} of {}", file.display()));
             File::options()
@@ -68,6 +69,22 @@ impl Worker<'_> {
         self.make_leader(log, &nodes)?;
         let end_offset = self.await_stable_end(log)?;
         self.audit_leader(log, end_offset)?;
+        // A remote segment may overlap the local log, so the audit may have read the batch from the bucket.
+        if let Some((_, header)) = chosen {
+            let plan = FetchPlan {
+                topic: log,
+                offset: header.base_offset,
+                isolation: Isolation::ReadUncommitted,
+                max_bytes: 1,
+                known_leader_epoch: run.partition_state(log).leader_epoch,
+            };
+            let before = run.model().before(log);
+            let fetched = self.fetch_some(plan, end_offset);
+            if let Some(fetched) = self.unless_out_of_range(before, plan, fetched)? {
+                let now_ms = crate::history::now_ms();
+                run.model().check_fetch(before, &fetched, now_ms)?;
+            }
+        }
         self.client.retry("the repair", |_| match fs::read(&file) {
             Ok(bytes) if bytes != intact => {
                 Err(Unavailable(format!("{} is corrupt", file.display())).into())
