@@ -16,16 +16,6 @@ groups:
         annotations:
           summary: "{{ $value }} controllers are active instead of one: no topic can be changed and no leader elected."
           runbook: The quorum is lost
-      - alert: StrandlineControllerWithoutMajority
-        # A controller that has lost all other voters still counts as active. The metric leaves out the process itself.
-        expr: >
-          2 * sum by (instance) (strandline_quorum_voter_reachable) < count by (instance) (strandline_quorum_voter_reachable)
-          and on (instance) kafka_controller_kafkacontroller_activecontrollercount == 1
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: "The active controller {{ $labels.instance }} reaches no majority: no topic can be changed and no leader elected."
-          runbook: The quorum is lost
       - alert: StrandlineOfflinePartitions
         expr: max(kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 30s

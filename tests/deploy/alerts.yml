@@ -44,21 +44,18 @@ tests:
               runbook: A disk would not last through an outage
   - interval: 30s
     input_series:
-      # Each of the three nodes has two other voters. Only "alone" is active and reaches neither.
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="alone"}', values: 1+0x9}
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="majority"}', values: 1+0x9}
-      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="follower"}', values: 0+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="alone",voter="2"}', values: 0+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="alone",voter="3"}', values: 0+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="majority",voter="2"}', values: 1+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="majority",voter="3"}', values: 0+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="follower",voter="2"}', values: 0+0x9}
-      - {series: 'strandline_quorum_voter_reachable{instance="follower",voter="3"}', values: 0+0x9}
+      # After two minutes, two nodes are gone. The survivor was the active controller, and has lost its majority.
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="survivor"}', values: 1+0x4 0+0x4}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="second"}', values: 0+0x4 stale}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{instance="third"}', values: 0+0x4 stale}
     alert_rule_test:
       - eval_time: 2m
-        alertname: StrandlineControllerWithoutMajority
+        alertname: StrandlineNoActiveController
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: StrandlineNoActiveController
         exp_alerts:
-          - exp_labels: {severity: critical, instance: alone}
+          - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "The active controller alone reaches no majority: no topic can be changed and no leader elected."
+              summary: "0 controllers are active instead of one: no topic can be changed and no leader elected."
               runbook: The quorum is lost

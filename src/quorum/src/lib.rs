@@ -17,6 +17,7 @@
 //! | `guard`, `identity` | authenticates and authorizes peers; checks their ids |
 //! | `peers`, `presence` | the open connections; the last heartbeats |
 //! | `runtime`, `election_gate`, `timers` | adapt openraft to slow disks and networks |
+//! | `check_quorum` | decides whether reports still name the leader |
 //! | `log_store`, `state_machine`, `recovery` | the log; the image and its snapshot; opens both at a start |
 //! | `read_index` | confirms that the image is current |
 //! | `migration`, `bootstrap` | converts the files of release 9169f6b; writes those of a restored cluster |
@@ -25,6 +26,7 @@
 
 mod admission;
 mod bootstrap;
+mod check_quorum;
 mod connection;
 mod connector;
 #[cfg(test)]

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use crate::check_quorum::{CheckQuorum, Leadership};
 use crate::connection::{ClosedConnectionLog, Connection};
 use crate::guard::ConnectionGuard;
 use crate::heartbeat::{Heartbeat, MAX_SUSPECTS, SlowDisk};
@@ -60,6 +61,7 @@ pub(crate) struct Node {
     /// The directory of `log`.
     pub directory: PathBuf,
     pub gate: SharedGate,
+    pub check_quorum: Mutex<CheckQuorum>,
     pub read_indexes: ReadIndexes,
     /// Cancelled when a founder has met a member of an existing cluster, and joins that cluster.
     pub found_cluster: CancellationToken,
@@ -192,6 +194,30 @@ impl Node {
                 .millis_since_quorum_ack
                 .is_some_and(|ms| ms <= limit.as_millis() as u64)
             && !self.is_left_behind()
+    }
+
+    /// `None` while this member knows no leader.
+    pub fn leadership(&self) -> Option<Leadership> {
+        let last_contact = *self.last_contact.lock();
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        let since_majority = if metrics.state == ServerState::Leader {
+            metrics.millis_since_quorum_ack.map(Duration::from_millis)
+        } else {
+            last_contact.map(|at| at.elapsed())
+        };
+        Some(Leadership {
+            term: metrics.current_term,
+            leader: metrics.current_leader?,
+            since_majority,
+        })
+    }
+
+    /// Whether the leader that this member knows has long shown no majority. Only for reports.
+    pub fn has_leader_lost_majority(&self) -> bool {
+        let latency = self.commit_latency();
+        self.leadership()
+            .is_some_and(|current| self.check_quorum.lock().has_lost_majority(current, latency))
     }
 
     pub fn is_log_hung(&self) -> bool {
@@ -334,6 +360,7 @@ impl Node {
         }
     }
 
+    /// A leader without a majority responds too, because `second_quorum` must find that leader.
     pub fn describe(&self) -> Option<QuorumDescription> {
         let metrics = self.raft.metrics().borrow().clone();
         if metrics.state != ServerState::Leader {

@@ -94,6 +94,9 @@ impl Node {
             let now = Instant::now();
             let is_open = self.gate.lock().is_open(now, conditions, is_alive);
             self.raft.runtime_config().elect(is_open);
+            if let Some(leadership) = self.leadership() {
+                self.check_quorum.lock().observe(now, leadership);
+            }
 
             let writing_for = conditions.disk.writing_since.map(|since| since.elapsed());
             if writing_for.is_some_and(|time| (SLOW_WRITE..STALLED_WRITE).contains(&time))

@@ -159,7 +159,7 @@ pub(crate) fn facts(broker: &Services) -> Facts {
     let registered = image.brokers.get(&own);
     Facts {
         is_stopping: broker.node.stopping.is_cancelled(),
-        has_quorum: broker.node.quorum.leader().0 >= 0,
+        has_quorum: broker.node.quorum.reports_leader(),
         missing_voters: broker.node.quorum.missing_voters(),
         is_fenced: registered.is_none_or(|b| b.fenced || b.epoch != broker.node.broker_epoch()),
         is_decommissioned: image.balancing().is_decommissioned(own),

@@ -7,7 +7,7 @@ use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::recovery::PointState;
 use strandline_metadata::{BrokerImage, ClusterImage};
-use strandline_quorum::QuorumDescription;
+use strandline_quorum::{QuorumDescription, VoterConnection};
 use strandline_remote::{StoreReportRequest, recovery_warning};
 use strandline_types::BrokerId;
 
@@ -128,6 +128,9 @@ impl Balancer {
             status.note(ClusterHealth::Degraded, problem);
         } else {
             status.add_quorum(quorum.as_ref(), &self.hung_voters());
+            if quorum.is_none() {
+                status.add_missing_voters(&self.node.quorum.voter_connections());
+            }
         }
         status.add_hung_controllers(&self.node.quorum.hung_controllers(), &reports);
         status.add_brokers(&image, &reports);
@@ -183,6 +186,14 @@ impl ClusterStatus {
     fn note(&mut self, health: ClusterHealth, problem: String) {
         self.health = self.health.max(health);
         self.problems.push(problem);
+    }
+
+    /// Without a leader, only this broker's own connections tell which voters are down.
+    fn add_missing_voters(&mut self, voters: &[VoterConnection]) {
+        for voter in voters.iter().filter(|voter| voter.failure.is_some()) {
+            let problem = format!("voter {} is unreachable", voter.node_id);
+            self.note(ClusterHealth::Unavailable, problem);
+        }
     }
 
     fn add_quorum(&mut self, quorum: Option<&QuorumDescription>, hung: &BTreeSet<i32>) {

@@ -30,6 +30,7 @@ use crate::rpc::{QuorumDescription, Request, Response, VoterChange, VoterChangeE
 use crate::types::NodeId;
 
 pub use self::options::{ControllerListener, MAX_HEARTBEAT_INTERVAL, QuorumOptions};
+pub(crate) use self::start::ELECTION_MS;
 pub use self::start::is_new;
 pub use self::submit::{Change, SubmitError};
 pub use self::voter_connections::VoterConnection;
@@ -181,13 +182,23 @@ impl Quorum {
         self.handle.clone()
     }
 
-    /// Whether this process is the active controller.
+    /// Whether this process is the active controller. A leader that has lost its majority is not.
     pub fn is_active_controller(&self) -> bool {
-        self.node.leads() && !self.node.is_left_behind()
+        self.node.leads() && !self.node.is_left_behind() && !self.node.has_leader_lost_majority()
     }
 
-    /// The leader's description of all members.
+    /// Whether reports name a leader. Unlike [`Quorum::has_active_leader`], this trusts a new
+    /// leader before its first response, and outlasts a pause of this process.
+    #[doc(hidden)]
+    pub fn reports_leader(&self) -> bool {
+        self.leader().0 >= 0 && !self.node.has_leader_lost_majority()
+    }
+
+    /// The leader's description of all members; `None` without a leader that has a majority.
     pub async fn describe(&self) -> Option<QuorumDescription> {
+        if self.node.has_leader_lost_majority() {
+            return None;
+        }
         if let Some(own) = self.node.describe() {
             return Some(own);
         }

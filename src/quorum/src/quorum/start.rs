@@ -40,7 +40,7 @@ const SNAPSHOT_EVERY: u64 = 5000;
 /// passed since the last heartbeat. With these values, that takes 350 to 500 ms. `election_gate.rs`
 /// extends the time on slow disks and networks.
 const HEARTBEAT_MS: u64 = 50;
-const ELECTION_MS: std::ops::Range<u64> = 100..250;
+pub(crate) const ELECTION_MS: std::ops::Range<u64> = 100..250;
 /// The timeout of a chunk of a snapshot. The response to the last chunk follows up to six flushes.
 const SNAPSHOT_CHUNK_MS: u64 = 15_000;
 
@@ -109,6 +109,7 @@ async fn start(
         log,
         directory: options.directory.clone(),
         gate,
+        check_quorum: Mutex::default(),
         read_indexes: ReadIndexes::default(),
         found_cluster: CancellationToken::new(),
         older_cluster: OnceLock::new(),

@@ -55,3 +55,24 @@ async fn an_image_is_confirmed_only_with_a_majority_and_then_has_every_commit() 
     let alone = &cluster.running[&leader];
     assert!(!alone.confirm_image(Instant::now()).await);
 }
+
+#[tokio::test]
+async fn a_leader_without_a_majority_is_not_reported_and_a_single_voter_is() {
+    let directory = TempDir::new().unwrap();
+    let single = open(directory.path()).await.unwrap();
+    let mut cluster = Cluster::start().await;
+    let leader = cluster.leader().await;
+    write(&cluster.running[&leader], "before").await;
+    for other in (1..=3).filter(|id| *id != leader) {
+        cluster.stop(other).await;
+    }
+    let alone = &cluster.running[&leader];
+    let deadline = Instant::now() + PATIENCE;
+    while alone.reports_leader() {
+        assert!(Instant::now() < deadline, "the leader is still reported");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(!alone.is_active_controller() && alone.describe().await.is_none());
+    // The single voter has heard from no other voter for longer.
+    assert!(single.is_active_controller() && single.describe().await.is_some());
+}

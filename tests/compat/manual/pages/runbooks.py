@@ -120,7 +120,7 @@ expect_text(STATUS, r"degraded.\n  broker 3 has 1 corrupt segment.*\n\n", under=
 expect_text(r"curl ", r'reason="store"} [1-9]')
 expect_text(r"strandline link status", r"Connection refused")
 expect_text(r"kafka-transactions.sh find-hanging", r"\npayments +0 ")
-expect_text(STATUS, r"quorum +(no leader|.*2 \(unreachable\), 3 \(unreachable\))", under=QUORUM, nth=1)
+expect_text(STATUS, r"quorum +no leader", under=QUORUM, nth=1)
 expect_text(STATUS, r"fail on broker\(s\) 1, 2, 3: .*Connection refused", under=STORE, nth=1)
 expect_text(STATUS, r"fail on broker\(s\) 1, 2, 3: .*SignatureDoesNotMatch", under=STORE, nth=3)
 expect_text(STATUS, r"(  broker .* at .*iB can be evicted\n?){3}", under=OUTAGE)

@@ -15,7 +15,7 @@ pub(super) fn render(page: &mut Page, quorum: &Quorum) {
     page.gauge(name, help).set(image.applied_index);
 
     let name = "kafka_controller_kafkacontroller_activecontrollercount";
-    let help = "1 on the active controller.";
+    let help = "1 on the active controller, while a majority of the voters responds to it.";
     page.gauge(name, help)
         .set(usize::from(quorum.is_active_controller()));
 
