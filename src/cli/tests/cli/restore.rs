@@ -1,13 +1,14 @@
-//! `strandline tier restore`, killed at ever later moments.
+//! `strandline tier restore`, killed at ever later moments, and its dry run.
 
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::node::{BINARY, Node};
 
-#[test]
-fn a_restore_that_is_killed_again_and_again_ends_with_every_record() {
-    let mut node = Node::new();
+/// An empty node with the bucket of a lost cluster.
+fn node_with_bucket() -> Node {
+    let node = Node::new();
     let archive = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../tests/fixtures/formats/level-2.tar.gz"
@@ -24,6 +25,50 @@ fn a_restore_that_is_killed_again_and_again_ends_with_every_record() {
         "remote.log.storage.system.enable=true\nstrandline.remote.store.url=file://{}",
         node.path("remote").display()
     ));
+    node
+}
+
+#[test]
+fn a_dry_run_prints_its_plan_and_fails_if_the_real_command_would_stop() {
+    let mut node = node_with_bucket();
+    let restore = |node: &Node, options: &[&str]| {
+        node.run(&[&["tier", "restore", "server.properties"], options].concat())
+    };
+    restore(&node, &["--dry-run"]).unwrap();
+
+    let controller = TcpListener::bind((node.host.as_str(), 9093)).unwrap();
+    restore(&node, &[]).unwrap_err();
+    let printed = restore(&node, &["--dry-run"]).unwrap_err();
+    let (plan, error) = printed.split_once("would stop").unwrap();
+    assert!(plan.contains("end offset 1490"), "{printed}");
+    assert!(error.contains("accepts connections"), "{printed}");
+    assert!(error.contains("--force"), "{printed}");
+    let printed = restore(&node, &["--dry-run", "--json"]).unwrap_err();
+    let report: serde_json::Value = serde_json::from_str(printed.lines().next().unwrap()).unwrap();
+    assert!(report["warnings"].to_string().contains("needs --force"));
+    restore(&node, &["--dry-run", "--force"]).unwrap();
+    drop(controller);
+
+    restore(&node, &[]).unwrap();
+    restore(&node, &["--force"]).unwrap_err();
+    let printed = restore(&node, &["--dry-run", "--force"]).unwrap_err();
+    let (_, error) = printed.split_once("would stop").unwrap();
+    assert!(error.contains("needs empty directories"), "{printed}");
+    assert!(!error.contains("--force"), "{printed}");
+
+    restore(&node, &["--undo", "--dry-run"]).unwrap();
+    // A salvaged cluster that has run may have accepted records.
+    node.start();
+    node.stop();
+    restore(&node, &["--undo"]).unwrap_err();
+    let printed = restore(&node, &["--undo", "--dry-run"]).unwrap_err();
+    assert!(printed.contains("the undo would stop"), "{printed}");
+    restore(&node, &["--undo", "--dry-run", "--force"]).unwrap();
+}
+
+#[test]
+fn a_restore_that_is_killed_again_and_again_ends_with_every_record() {
+    let mut node = node_with_bucket();
     let (restore, began) = (["tier", "restore", "server.properties"], Instant::now());
     let report = node
         .run(&[&restore[..], &["--dry-run", "--json"]].concat())

@@ -59,7 +59,7 @@ pub struct TierRestore {
     /// A first user of the new cluster, written as for kafka-storage format.
     #[arg(long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Show what would happen, and write nothing.
+    /// Show what would happen, and write nothing. Fails if the same command without this option would stop.
     #[arg(long)]
     dry_run: bool,
     /// Take the prefix even if another cluster or another restore may still use it, or remote segments are missing.
@@ -112,7 +112,8 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
     (options.is_dry_run, options.is_forced) = (arguments.dry_run, arguments.force);
     if arguments.undo {
         let report = undo(&settings, &options).await.map_err(|e| e.to_string())?;
-        return super::print(&report, arguments.json, print_undo);
+        super::print(&report, arguments.json, print_undo)?;
+        return report.stop_reason.map_or(Ok(()), Err);
     }
 
     let bar = ProgressBar::new(0);
@@ -130,7 +131,8 @@ pub async fn run(arguments: TierRestore) -> Result<(), String> {
     let report = restore(&settings, &options, &progress).await;
     bar.finish_and_clear();
     let report = report.map_err(|e| e.to_string())?;
-    super::print(&report, arguments.json, print_report)
+    super::print(&report, arguments.json, print_report)?;
+    report.stop_reason.map_or(Ok(()), Err)
 }
 
 /// Without `--http`, a properties file gives the address.
@@ -221,6 +223,10 @@ fn print_undo(report: &UndoReport) {
         println!(
             "Cluster {old} has the prefix again. Start its nodes; those that run resume by themselves.\n\
              Cluster {new} is fenced. Stop it; `strandline tier orphans` lists its objects."
+        );
+    } else if report.stop_reason.is_some() {
+        println!(
+            "Dry run: only with --force would cluster {old} get the prefix back from cluster {new}."
         );
     } else {
         println!("Dry run: cluster {old} would get the prefix back from cluster {new}.");

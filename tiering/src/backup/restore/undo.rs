@@ -69,6 +69,9 @@ pub struct Undo {
     pub cluster_id: String,
     pub fenced_cluster_id: String,
     pub losses: Vec<UndoLoss>,
+    /// An earlier run has decided this undo, so the losses no longer stop it.
+    #[doc(hidden)]
+    pub is_resumed: bool,
 }
 
 impl Undo {
@@ -77,6 +80,7 @@ impl Undo {
             cluster_id: last.previous_cluster().unwrap_or_default().to_owned(),
             fenced_cluster_id: first.claim.cluster_id.clone(),
             losses,
+            is_resumed: first.is_undone(),
         }
     }
 }

@@ -42,12 +42,13 @@ use strandline_tiering::restore::{
 };
 use strandline_tiering::restore_point::{PointKey, list_points};
 use strandline_tiering::store::{Caller, RemoteStore, StoreError};
+use strandline_types::sync::Mutex;
 use strandline_types::{TimestampMs, base64_id};
 use uuid::Uuid;
 
 use self::directories::Directories;
 use self::identity::{add_identity, first_leader_epoch};
-use self::objections::{even_quorum, objections};
+use self::objections::{even_quorum, objections, stop_reason};
 use crate::{PointList, ensure};
 
 pub use self::directories::check_no_restore;
@@ -65,7 +66,7 @@ pub struct RestoreOptions {
     pub replication_factor: Option<u16>,
     /// Further metadata of the new cluster, such as its first users.
     pub records: Vec<MetadataRecord>,
-    /// Writes nothing.
+    /// Writes nothing. The report has the objections and unusable directories as warnings.
     pub is_dry_run: bool,
     /// Overrules [`RestoreError::Objections`].
     pub is_forced: bool,
@@ -116,6 +117,7 @@ async fn restore_from(
         history: RestoreHistory::read(&stores).await?,
         stores,
         is_resumed: false,
+        unaccepted: Mutex::default(),
     }
     .run()
     .await
@@ -167,6 +169,8 @@ struct Restore<'a> {
     history: RestoreHistory,
     /// The operator has accepted the objections in an earlier run.
     is_resumed: bool,
+    /// The objections that a dry run has passed, and at which the real restore would stop.
+    unaccepted: Mutex<Vec<String>>,
 }
 
 impl Restore<'_> {
@@ -174,10 +178,11 @@ impl Restore<'_> {
         let options = self.options;
         let directories = Directories::of(self.settings);
         self.placement()?;
-        let (interrupted, mut warnings) = match directories.check() {
-            Err(error) if options.is_dry_run => (None, vec![error.to_string()]),
-            checked => (checked?, Vec::new()),
+        let (interrupted, directory_error) = match directories.check() {
+            Err(error) if options.is_dry_run => (None, Some(error.to_string())),
+            checked => (checked?, None),
         };
+        let mut warnings = Vec::from_iter(directory_error.clone());
         let points = list_points(&self.stores).await?;
         self.is_resumed = interrupted.is_some();
         let claim = match interrupted {
@@ -194,6 +199,7 @@ impl Restore<'_> {
         warnings.extend(even_quorum(self.settings));
         report.warnings.splice(..0, warnings);
         report.read_only = options.is_read_only;
+        report.stop_reason = stop_reason(directory_error, self.unaccepted.lock().clone());
         Ok(report)
     }
 
@@ -296,6 +302,7 @@ impl Restore<'_> {
         let suffix = if self.options.is_forced {
             ""
         } else {
+            self.unaccepted.lock().extend_from_slice(&objections);
             " (a real restore needs --force)"
         };
         warnings.extend(objections.into_iter().map(|objection| objection + suffix));

@@ -50,6 +50,23 @@ pub(super) async fn objections(
     all
 }
 
+/// The error of a dry run whose real restore would stop. `--force` overrules only `objections`.
+pub(super) fn stop_reason(
+    directory_error: Option<String>,
+    objections: Vec<String>,
+) -> Option<String> {
+    let advice = if directory_error.is_none() {
+        "\n--force restores in spite of this"
+    } else {
+        ""
+    };
+    let reasons: Vec<_> = directory_error.into_iter().chain(objections).collect();
+    (!reasons.is_empty()).then(|| {
+        let reasons = reasons.join("\n  - ");
+        format!("without --dry-run, the restore would stop, because:\n  - {reasons}{advice}")
+    })
+}
+
 /// The warning for a file that has probably missed a change of the voters.
 pub(super) fn even_quorum(settings: &Settings) -> Option<String> {
     let count = settings.voters.len();

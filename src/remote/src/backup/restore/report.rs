@@ -49,6 +49,10 @@ pub struct RestoreReport {
     /// The kinds of data that the bucket does not have.
     pub not_recovered: Vec<&'static str>,
     pub warnings: Vec<String>,
+    /// After a dry run, the reason for which the real restore would stop.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub stop_reason: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -142,6 +146,7 @@ impl RestoreReport {
             unusable_objects: chosen.unusable.clone(),
             not_recovered: NOT_IN_POINT.into_iter().chain(no_secrets).collect(),
             warnings,
+            stop_reason: None,
         }
     }
 
@@ -164,6 +169,7 @@ impl RestoreReport {
             unusable_objects: salvage.unusable.clone(),
             not_recovered: NOT_IN_BUCKET.into(),
             warnings: Vec::new(),
+            stop_reason: None,
         }
     }
 }

@@ -16,6 +16,10 @@ pub struct UndoReport {
     pub cluster_id: String,
     pub fenced_cluster_id: String,
     pub losses: Vec<String>,
+    /// After a dry run, the reason for which the real undo would stop.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub stop_reason: Option<String>,
 }
 
 /// Uses the stores of the settings, and only `is_dry_run` and `is_forced` of the options.
@@ -30,10 +34,20 @@ pub async fn undo(
     };
     let stores = Caller::Operator.scope(open(settings)).await?;
     let undo = Caller::Operator.scope(undo_restore(&stores, mode)).await?;
+    let losses: Vec<_> = undo.losses.iter().map(ToString::to_string).collect();
+    let would_stop =
+        options.is_dry_run && !options.is_forced && !undo.is_resumed && !losses.is_empty();
+    let stop_reason = would_stop.then(|| {
+        format!(
+            "without --dry-run, the undo would stop, because {}. --force undoes the restore in spite of this",
+            losses.join("; and ")
+        )
+    });
     Ok(UndoReport {
         undone: !options.is_dry_run,
         cluster_id: undo.cluster_id,
         fenced_cluster_id: undo.fenced_cluster_id,
-        losses: undo.losses.iter().map(ToString::to_string).collect(),
+        losses,
+        stop_reason,
     })
 }
