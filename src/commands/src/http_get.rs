@@ -376,6 +376,24 @@ mod tests {
     }
 
     #[test]
+    fn a_503_is_reported_with_its_reason_and_any_other_error_with_its_body() {
+        let json = r#"{"reason":"the broker is starting"}"#;
+        for (status, body, expected) in [
+            (503, json, "the broker is starting"),
+            (503, "a proxy's text", "a proxy's text"),
+            (503, r#"{"reason":1}"#, r#"{"reason":1}"#),
+            (500, json, json),
+        ] {
+            assert_eq!(
+                body_of_success("a:1", "/p", (status, body.to_owned())),
+                Err(format!("http://a:1/p responded with {status}: {expected}"))
+            );
+        }
+        let success = body_of_success("a:1", "/p", (200, json.to_owned()));
+        assert_eq!(success.as_deref(), Ok(json));
+    }
+
+    #[test]
     fn an_address_is_a_host_and_a_port_and_holds_no_password() {
         for (address, expected) in [
             ("a:1", "http://a:1/p"),

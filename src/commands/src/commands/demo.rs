@@ -318,32 +318,48 @@ async fn read_back(
     );
     let mut digests = BTreeMap::new();
     for (partition, end) in offsets(cluster, topic, LATEST).await? {
-        let mut digest = Digest::default();
         let options = ConsumerOptions::default();
         let mut consumer =
             Consumer::assign(cluster.clone(), topic, partition, None, EARLIEST, options);
-        let mut next = 0;
-        let mut read_at = tokio::time::Instant::now();
-        while next < end {
-            if read_at.elapsed() > READ_TIMEOUT {
-                return Err(ClientError::Broker {
-                    what: format!("reading {topic}-{partition} at offset {next}"),
-                    code: ErrorCode::RequestTimedOut,
-                    message: Some("`strandline cluster status` checks the object store".into()),
-                });
-            }
-            for consumed in consumer.poll(Duration::from_secs(1)).await? {
-                let value = consumed.record.value.unwrap_or_default();
-                digest.add(&value);
-                progress.inc(value.len() as u64);
-                next = consumed.record.offset + 1;
-                read_at = tokio::time::Instant::now();
-            }
-        }
-        digests.insert(partition, digest);
+        let poll = async || {
+            let records = consumer.poll(Duration::from_secs(1)).await?.into_iter();
+            let values = records.map(|one| (one.record.offset, one.record.value));
+            Ok(values.collect())
+        };
+        let name = format!("{topic}-{partition}");
+        digests.insert(partition, read_until(end, &name, &progress, poll).await?);
     }
     progress.finish_and_clear();
     Ok(digests)
+}
+
+/// `poll` returns the offsets and values of the partition's next records, or none after a while.
+async fn read_until(
+    end_offset: i64,
+    partition: &str,
+    progress: &ProgressBar,
+    mut poll: impl AsyncFnMut() -> Result<Vec<(i64, Option<Bytes>)>, ClientError>,
+) -> Result<Digest, ClientError> {
+    let mut digest = Digest::default();
+    let mut next = 0;
+    let mut read_at = tokio::time::Instant::now();
+    while next < end_offset {
+        if read_at.elapsed() > READ_TIMEOUT {
+            return Err(ClientError::Broker {
+                what: format!("reading {partition} at offset {next}"),
+                code: ErrorCode::RequestTimedOut,
+                message: Some("`strandline cluster status` checks the object store".into()),
+            });
+        }
+        for (offset, value) in poll().await? {
+            let value = value.unwrap_or_default();
+            digest.add(&value);
+            progress.inc(value.len() as u64);
+            next = offset + 1;
+            read_at = tokio::time::Instant::now();
+        }
+    }
+    Ok(digest)
 }
 
 /// The size of the topic's remote segments. The demonstration works without an HTTP listener too.
@@ -363,6 +379,26 @@ async fn stored_size(pages: &Pages, topic: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_fails_only_if_no_record_arrives_until_the_deadline() {
+        // The five records together take longer than the deadline. No sixth one arrives.
+        let read = async |end_offset| {
+            let mut offsets = 0..5;
+            let poll = async || {
+                tokio::time::sleep(READ_TIMEOUT / 2).await;
+                Ok(Vec::from_iter(offsets.next().map(|offset| (offset, None))))
+            };
+            let progress = ProgressBar::hidden();
+            let reading = read_until(end_offset, "t-0", &progress, poll);
+            let ended = tokio::time::timeout(READ_TIMEOUT * 10, reading).await;
+            ended.expect("the read ends")
+        };
+        assert_eq!(read(5).await.unwrap().records, 5);
+        let error = read(6).await.unwrap_err().to_string();
+        assert!(error.contains("reading t-0 at offset 5"), "{error}");
+        assert!(error.contains("strandline cluster status"), "{error}");
+    }
 
     #[test]
     fn a_demo_is_ok_only_if_records_left_the_disk_and_came_back_unchanged() {

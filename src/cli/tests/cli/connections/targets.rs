@@ -1,5 +1,7 @@
 //! The cluster that a command reaches, the credentials that it sends, and the line that names the cluster.
 
+use std::net::TcpListener;
+
 use strandline_tests::BrokerProcess;
 
 use super::{FakeBroker, Shell};
@@ -164,4 +166,29 @@ fn a_destructive_command_names_its_cluster_unless_a_script_gave_the_address() {
          strandline health --http {http} --command-config empty"
     ));
     assert_eq!(explicit.stderr, "");
+}
+
+#[test]
+fn the_cluster_id_is_found_beside_a_broker_that_hangs() {
+    let shell = Shell::new();
+    let (_dev, [kafka, _]) = BrokerProcess::dev(BINARY, &shell.0.path().join("dev"), &[]);
+    let id = shell.ok(&format!(
+        "strandline kafka-cluster cluster-id --bootstrap-server {kafka}"
+    ));
+    let id = id.stdout.trim().strip_prefix("Cluster ID: ").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let hung = listener.local_addr().unwrap();
+    for (name, addresses) in [
+        ("first", format!("{hung},{kafka}")),
+        ("last", format!("{kafka},{hung}")),
+    ] {
+        // The tool rejects this command before it connects, so only the search meets the hang.
+        shell.fails(
+            &format!(
+                "strandline connection add {name} --bootstrap-server {addresses}
+                 strandline kafka-configs --alter --topic t --connection {name}"
+            ),
+            &format!("This command changes cluster {id} at {addresses} "),
+        );
+    }
 }
