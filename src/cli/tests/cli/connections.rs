@@ -14,17 +14,11 @@ use std::sync::Arc;
 use strandline_types::sync::Mutex;
 use tempfile::TempDir;
 
+use crate::inputs::Printed;
 use crate::node::BINARY;
 
 /// A home directory, with the binary on the PATH.
 struct Shell(TempDir);
-
-#[derive(Debug)]
-struct Printed {
-    status: i32,
-    stdout: String,
-    stderr: String,
-}
 
 impl Shell {
     fn new() -> Self {
@@ -45,11 +39,7 @@ impl Shell {
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        Printed {
-            status: output.status.code().unwrap(),
-            stdout: String::from_utf8(output.stdout).unwrap(),
-            stderr: String::from_utf8(output.stderr).unwrap(),
-        }
+        Printed::from(output)
     }
 
     #[track_caller]

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use strandline_tests::BrokerProcess;
 use tempfile::TempDir;
@@ -17,10 +17,21 @@ pub struct Scratch {
     pub directory: TempDir,
 }
 
+#[derive(Debug)]
 pub struct Printed {
     pub status: i32,
     pub stdout: String,
     pub stderr: String,
+}
+
+impl From<Output> for Printed {
+    fn from(output: Output) -> Self {
+        Self {
+            status: output.status.code().unwrap(),
+            stdout: String::from_utf8(output.stdout).unwrap(),
+            stderr: String::from_utf8(output.stderr).unwrap(),
+        }
+    }
 }
 
 impl Printed {
@@ -73,11 +84,7 @@ impl Scratch {
             .stdin(File::open(path).unwrap())
             .output()
             .unwrap();
-        Printed {
-            status: output.status.code().unwrap(),
-            stdout: String::from_utf8(output.stdout).unwrap(),
-            stderr: String::from_utf8(output.stderr).unwrap(),
-        }
+        Printed::from(output)
     }
 }
 
