@@ -9,6 +9,9 @@ use thiserror::Error;
 #[doc(hidden)]
 pub const NEEDS_TLS: &str = "the listener has TLS: the client needs security.protocol=SSL or SASL_SSL, which a tool reads from the file of --command-config";
 
+/// The reason of a failed TLS handshake begins with this text.
+pub(crate) const TLS_FAILURE: &str = "TLS: ";
+
 /// A TLS alert has arrived in place of a response.
 #[derive(Debug, Error)]
 #[error("the listener has TLS, and this client does not")]
@@ -126,7 +129,11 @@ impl ClientError {
         let class = match self {
             Self::Broker { code, .. } => code.exception(),
             Self::Unreachable { .. } | Self::TimedOut { .. } => "TimeoutException",
-            Self::Authentication { .. } if self.needs_tls() => "SslAuthenticationException",
+            Self::Authentication { reason, .. }
+                if self.needs_tls() || reason.starts_with(TLS_FAILURE) =>
+            {
+                "SslAuthenticationException"
+            }
             Self::Authentication { .. } => "SaslAuthenticationException",
             Self::UnsupportedApi { .. } => "UnsupportedVersionException",
             Self::Io { .. } | Self::Closed { .. } => "DisconnectException",

@@ -12,6 +12,7 @@ use strandline_wire::{ApiKey, ErrorCode, StrBytes};
 use tokio::time::Instant;
 
 use crate::ClientError;
+use crate::error::TLS_FAILURE;
 use crate::framing::{Codec, read_frame, write_frame};
 
 /// Versions of SaslHandshake and SaslAuthenticate: every broker since Kafka 2.2 has them.
@@ -35,7 +36,7 @@ pub(crate) async fn open(
             Ok(stream) => authenticate(stream, address, security).await,
             // Another attempt would end the same.
             Err(source) if source.kind() == io::ErrorKind::InvalidData => {
-                Err(codec.rejected(format!("TLS: {source}")))
+                Err(codec.rejected(format!("{TLS_FAILURE}{source}")))
             }
             Err(source) => Err(codec.failed(source)),
         }

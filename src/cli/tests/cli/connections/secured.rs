@@ -37,6 +37,21 @@ fn a_connection_serves_each_kind_of_command_and_its_lack_is_explained() {
 }
 
 #[test]
+fn a_rejected_certificate_is_an_error_of_tls_and_not_of_sasl() {
+    let shell = Shell::new();
+    let data = shell.0.path().join("dev");
+    let (_dev, [kafka, _]) = BrokerProcess::dev(BINARY, &data, &["--secure"]);
+    let printed = shell.fails(
+        &format!(
+            "echo security.protocol=SSL >distrusting
+             strandline kafka-topics --list --bootstrap-server {kafka} --command-config distrusting"
+        ),
+        "SslAuthenticationException",
+    );
+    assert!(printed.stderr.contains("certificate"), "{printed:?}");
+}
+
+#[test]
 fn a_file_for_librdkafka_is_called_so_and_gets_the_names_of_java() {
     let printed = Shell::new().fails(
         "printf 'security.protocol=SASL_PLAINTEXT\\nsasl.mechanisms=SCRAM-SHA-512\\nsasl.username=u\\nsasl.password=hunter2\\n' >c
