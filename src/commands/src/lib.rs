@@ -278,7 +278,7 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
         Err(error) => return failed(&format!("no signal handlers: {error}")),
     };
     let levels = match arguments.command {
-        Command::Dev(_) => logging::QUIET_LEVELS,
+        Command::Dev(_) | Command::Check { .. } => logging::QUIET_LEVELS,
         Command::Tier {
             command: TierCommand::Drill(_),
         } => logging::ERROR_LEVELS,

@@ -1,4 +1,4 @@
-//! No response of a store ends the process with a panic.
+//! No response of a store ends the process with a panic, and a working store adds no log line.
 
 use strandline_tests::{Fault, S3Server};
 
@@ -29,4 +29,14 @@ async fn unknown_keys_and_endless_tokens_are_errors() {
             "{part}: {output}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_of_a_working_store_prints_no_log_line() {
+    let store = S3Server::start().await;
+    let node = Node::new();
+    node.configure(&tiered(&store.endpoint()));
+    let output = node.check().unwrap();
+    assert!(output.contains("supports put"), "{output}");
+    assert!(!output.contains(" INFO "), "{output}");
 }
