@@ -1,60 +1,92 @@
-//! Limits the blocking threads that the disk cache takes, because uploads need the same pool. A
-//! cache on a hung disk then only misses.
+//! The threads of the disk cache. Their number is limited, so a cache on a hung disk only misses.
+//!
+//! Reads share the blocking threads of the uploads. Writes have threads of their own, with the
+//! priority of the thread that opens the cache. Downloads run at a lower one, so they cannot outrun
+//! the writes when processors are scarce. The rate of the downloads still limits the writes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{io, thread};
 
-use strandline_types::sync::Mutex;
-use tokio::runtime::Handle;
+use strandline_types::sync::{Condvar, Mutex};
 use tokio::sync::Semaphore;
 
 const READ_THREADS: usize = 8;
-const WRITE_THREADS: usize = 4;
+/// Writes take at most this many threads, and half of the processors.
+const MAX_WRITE_THREADS: usize = 4;
+const WRITER_NAME: &str = "cache-writer";
 /// After this time, the store serves the chunk.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Default)]
+type Write = Box<dyn FnOnce() + Send>;
+
 struct Writes {
-    waiting: VecDeque<Box<dyn FnOnce() + Send>>,
-    threads: usize,
+    /// `None` once the cache is closed.
+    waiting: Mutex<Option<VecDeque<Write>>>,
+    changed: Condvar,
 }
 
 impl Writes {
-    /// The calling thread must end if there is none.
-    fn next(&mut self) -> Option<Box<dyn FnOnce() + Send>> {
-        let write = self.waiting.pop_front();
-        self.threads -= usize::from(write.is_none());
-        write
+    /// Blocks until there is a write, or the cache is closed.
+    fn next(&self) -> Option<Write> {
+        let mut waiting = self.waiting.lock();
+        loop {
+            if let Some(write) = waiting.as_mut()?.pop_front() {
+                return Some(write);
+            }
+            self.changed.wait(&mut waiting);
+        }
     }
 }
 
 impl std::fmt::Debug for Writes {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{} waiting writes", self.waiting.len())
+        formatter.debug_struct("Writes").finish_non_exhaustive()
     }
 }
 
 #[derive(Debug)]
 pub(super) struct DiskThreads {
     reads: Arc<Semaphore>,
-    writes: Arc<Mutex<Writes>>,
+    writes: Arc<Writes>,
     /// A read has timed out, and none has ended since.
     is_overdue: Arc<AtomicBool>,
 }
 
-impl Default for DiskThreads {
-    fn default() -> Self {
-        Self {
-            reads: Arc::new(Semaphore::new(READ_THREADS)),
-            writes: Arc::default(),
-            is_overdue: Arc::default(),
-        }
+impl Drop for DiskThreads {
+    fn drop(&mut self) {
+        let dropped = self.writes.waiting.lock().take();
+        self.writes.changed.notify_all();
+        drop(dropped);
     }
 }
 
 impl DiskThreads {
+    pub fn start() -> io::Result<Self> {
+        let threads = Self {
+            reads: Arc::new(Semaphore::new(READ_THREADS)),
+            writes: Arc::new(Writes {
+                waiting: Mutex::new(Some(VecDeque::new())),
+                changed: Condvar::new(),
+            }),
+            is_overdue: Arc::default(),
+        };
+        let processors = thread::available_parallelism().map_or(1, usize::from);
+        for _ in 0..(processors / 2).clamp(1, MAX_WRITE_THREADS) {
+            let writes = threads.writes.clone();
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the thread ends with the cache, and a join would wait for a hung disk"
+            )]
+            thread::Builder::new()
+                .name(WRITER_NAME.to_owned())
+                .spawn(move || std::iter::from_fn(|| writes.next()).for_each(|write| write()))?;
+        }
+        Ok(threads)
+    }
+
     /// `None` after the timeout, and at once while an earlier read is overdue. Cancel safe.
     pub async fn read<T: Send + 'static>(
         &self,
@@ -82,21 +114,21 @@ impl DiskThreads {
         })
     }
 
-    /// The caller limits the number of writes that wait. A thread takes the next write by itself,
-    /// because a turn on the runtime would come only after all the downloads that are ready.
-    pub fn write(&self, runtime: &Handle, write: impl FnOnce() + Send + 'static) {
-        {
-            let mut writes = self.writes.lock();
-            writes.waiting.push_back(Box::new(write));
-            if writes.threads == WRITE_THREADS {
-                return;
-            }
-            writes.threads += 1;
+    /// The caller limits the number of writes that wait.
+    pub fn write(&self, write: impl FnOnce() + Send + 'static) {
+        if let Some(waiting) = self.writes.waiting.lock().as_mut() {
+            waiting.push_back(Box::new(write));
         }
-        let writes = self.writes.clone();
-        runtime.spawn_blocking(move || {
-            std::iter::from_fn(|| writes.lock().next()).for_each(|write| write());
-        });
+        self.writes.changed.notify_one();
+    }
+
+    /// Stalls every later write, as a hung disk does, while `disk` is locked for writing.
+    #[cfg(test)]
+    pub fn wait_for(&self, disk: &Arc<strandline_types::sync::RwLock<()>>) {
+        for _ in 0..MAX_WRITE_THREADS {
+            let disk = disk.clone();
+            self.write(move || drop(disk.read()));
+        }
     }
 }
 
@@ -109,32 +141,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_need_no_turn_on_the_runtime() {
-        let idle = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .unwrap();
-        let threads = DiskThreads::default();
+    fn writes_run_on_threads_that_start_and_end_with_the_cache() {
+        let threads = DiskThreads::start().unwrap();
         let (done, results) = std::sync::mpsc::sync_channel(100);
         for _ in 0..3 {
             for number in 0..100 {
                 let done = done.clone();
-                threads.write(idle.handle(), move || done.send(number).unwrap());
+                let is_writer = || thread::current().name() == Some(WRITER_NAME);
+                threads.write(move || done.send((number, is_writer())).unwrap());
             }
             let next = |_| results.recv_timeout(Duration::from_secs(60)).unwrap();
             let mut written: Vec<_> = (0..100).map(next).collect();
             written.sort_unstable();
-            assert_eq!(written, (0..100).collect::<Vec<_>>());
+            assert!(
+                written
+                    .into_iter()
+                    .eq((0..100).map(|number| (number, true)))
+            );
         }
+        let writes = Arc::downgrade(&threads.writes);
+        drop(threads);
+        let has_ended = |_| {
+            thread::sleep(Duration::from_millis(10));
+            writes.strong_count() == 0
+        };
+        assert!((0..6000).any(has_ended));
     }
 
     #[test]
     fn a_cache_that_hangs_misses_and_leaves_threads_for_uploads() {
         let runtime = tokio::runtime::Builder::new_current_thread()
-            .max_blocking_threads(READ_THREADS + WRITE_THREADS + 1)
+            .max_blocking_threads(READ_THREADS + 1)
             .enable_time()
             .build()
             .unwrap();
-        let threads = DiskThreads::default();
+        let threads = DiskThreads::start().unwrap();
         let disk = Arc::new(RwLock::new(()));
         let call = || {
             let disk = disk.clone();
@@ -142,7 +183,7 @@ mod tests {
         };
         let hang = disk.write();
         runtime.block_on(async {
-            (0..100).for_each(|_| threads.write(&Handle::current(), call()));
+            (0..100).for_each(|_| threads.write(call()));
             let found = join_all((0..100).map(|_| threads.read(call()))).await;
             assert!(found.iter().all(Option::is_none));
             assert_eq!(threads.read(|| ()).now_or_never(), Some(None));

@@ -184,7 +184,7 @@ impl ChunkCache {
         let disk = disk.map(Arc::new);
         let evicted = stats.clone();
         let pacing = governor.clone();
-        let (below, writers) = (disk.clone(), threads.clone());
+        let below = disk.clone();
         let indexes = moka::sync::Cache::builder()
             .max_capacity(config.memory_bytes / INDEX_SHARE)
             .eviction_policy(EvictionPolicy::lru())
@@ -201,7 +201,7 @@ impl ChunkCache {
                 evicted.evictions.fetch_add(1, Ordering::Relaxed);
 
                 if let Some(disk) = &below {
-                    admission::offer_evicted(disk, &pacing, *key, chunk, &writers);
+                    admission::offer_evicted(disk, &pacing, *key, chunk);
                 }
             })
             .build();

@@ -186,14 +186,14 @@ impl Requests {
                 is_downloaded = true;
                 bytes
             };
-            if chunk.skipped_bytes == 0 {
-                inner.chunks.insert(key, bytes.clone());
-                inner.chunks.run_pending_tasks();
-                if is_downloaded {
-                    cache.offer_downloaded(key, &bytes);
-                }
+            if chunk.skipped_bytes > 0 {
+                Ok(bytes)
+            } else if is_downloaded {
+                Ok(cache.keep_downloaded(key, bytes))
+            } else {
+                cache.keep_in_memory(key, bytes.clone());
+                Ok(bytes)
             }
-            Ok(bytes)
         }
         .boxed()
         .shared()

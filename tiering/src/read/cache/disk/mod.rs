@@ -24,7 +24,7 @@ use strandline_types::RemoteLogSegmentId;
 use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::ChunkKey;
@@ -66,7 +66,7 @@ pub struct DiskCache {
     limit_bytes: u64,
     index: Mutex<Index>,
     writes: Arc<Semaphore>,
-    threads: DiskThreads,
+    pub(super) threads: DiskThreads,
     /// The reserve of the log directories on the same file system.
     reserved_bytes: AtomicU64,
     measure: fn(&Path) -> io::Result<FileSystemSpace>,
@@ -157,7 +157,7 @@ impl DiskCache {
             limit_bytes,
             index: Mutex::new(index),
             writes: Arc::new(Semaphore::new(WRITING_BYTES)),
-            threads: DiskThreads::default(),
+            threads: DiskThreads::start().map_err(failed)?,
             reserved_bytes: AtomicU64::new(0),
             measure: FileSystemSpace::of,
             resizing: Mutex::new(()),
@@ -272,15 +272,22 @@ impl DiskCache {
     }
 
     /// Writes a chunk in the background; drops it when the disk does not keep up.
-    pub fn put(self: &Arc<Self>, key: ChunkKey, bytes: Bytes, threads: &Handle) {
-        if let Some(permit) = self.try_reserve(bytes.len()) {
-            self.write(key, bytes, Placement::Anywhere, permit, threads);
-        }
+    pub(super) fn write(self: &Arc<Self>, key: ChunkKey, bytes: Bytes, placement: Placement) {
+        let length = bytes.len().min(WRITING_BYTES) as u32;
+        let Ok(permit) = self.writes.clone().try_acquire_many_owned(length) else {
+            return;
+        };
+        let cache = self.clone();
+        self.threads.write(move || {
+            let _permit = permit;
+            cache.store(key, &bytes, placement);
+        });
     }
 
-    pub(super) fn try_reserve(&self, length: usize) -> Option<OwnedSemaphorePermit> {
-        let bytes = length.min(WRITING_BYTES) as u32;
-        self.writes.clone().try_acquire_many_owned(bytes).ok()
+    /// Writes a chunk in the background, in place of older ones if the cache is full. The cache has
+    /// threads of its own.
+    pub fn put(self: &Arc<Self>, key: ChunkKey, bytes: Bytes, _threads: &Handle) {
+        self.write(key, bytes, Placement::Anywhere);
     }
 
     /// Writes into free space the chunk that `take` returns when a thread is free. The caller limits
@@ -289,28 +296,12 @@ impl DiskCache {
         self: &Arc<Self>,
         key: ChunkKey,
         take: impl FnOnce() -> Option<Bytes> + Send + 'static,
-        threads: &Handle,
     ) {
         let cache = self.clone();
-        self.threads.write(threads, move || {
+        self.threads.write(move || {
             if let Some(bytes) = take() {
                 cache.store(key, &bytes, Placement::FreeSpace);
             }
-        });
-    }
-
-    pub(super) fn write(
-        self: &Arc<Self>,
-        key: ChunkKey,
-        bytes: Bytes,
-        placement: Placement,
-        permit: OwnedSemaphorePermit,
-        threads: &Handle,
-    ) {
-        let cache = self.clone();
-        self.threads.write(threads, move || {
-            let _permit = permit;
-            cache.store(key, &bytes, placement);
         });
     }
 
