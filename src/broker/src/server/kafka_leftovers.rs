@@ -31,12 +31,12 @@ pub(crate) fn check_kafka_leftovers(settings: &Settings) -> Result<(), SettingsE
     for (index, (property, directory)) in directories.iter().enumerate() {
         // A broker sets unknown partitions aside at each start, and deletes them later. So Kafka's
         // partitions are in a directory that is new to the broker. A start searches no other one.
-        let may_be_new =
-            !has_metadata || index < log_count && LogDir::is_formatted_by_kafka(directory);
+        let may_be_new = !has_metadata || index < log_count && is_new_to_strandline(directory);
         let mode = if is_of_zookeeper_mode(directory) {
-            "ZooKeeper"
+            Some("ZooKeeper")
         } else if may_be_new && has_kafka_log(directory) {
-            "KRaft"
+            // Without `meta.properties`, the partitions of both modes look alike.
+            LogDir::is_formatted_by_kafka(directory).then_some("KRaft")
         } else {
             continue;
         };
@@ -47,6 +47,11 @@ pub(crate) fn check_kafka_leftovers(settings: &Settings) -> Result<(), SettingsE
         return Err(quorum_advice(settings));
     }
     Ok(())
+}
+
+/// Operators of Kafka often remove `meta.properties` after an error about its ids.
+fn is_new_to_strandline(directory: &Path) -> bool {
+    LogDir::meta_properties(directory).is_empty() || LogDir::is_formatted_by_kafka(directory)
 }
 
 /// Only a broker with ZooKeeper writes version 0.
@@ -62,16 +67,17 @@ fn has_kafka_log(directory: &Path) -> bool {
         || entries.any(|entry| LogDir::is_kafka_partition(&entry.path()))
 }
 
-fn kafka_data(property: &str, directory: &Path, mode: &str) -> SettingsError {
+fn kafka_data(property: &str, directory: &Path, mode: Option<&str>) -> SettingsError {
     let cluster = LogDir::stored_cluster_id(directory).map(|id| format!(", cluster {id}"));
+    let origin = mode.map(|mode| format!(" ({mode} mode{})", cluster.unwrap_or_default()));
     SettingsError::Property {
         property: property.to_owned(),
         reason: format!(
-            "{} holds the data of Apache Kafka ({mode} mode{}), which Strandline cannot take over. Nothing was changed. \
+            "{} holds the data of Apache Kafka{}, which Strandline cannot take over. Nothing was changed. \
              Give Strandline empty directories, and copy the topics from the running Kafka cluster with a cluster link \
              (`strandline link --help`, docs/MIGRATION.md)",
             directory.display(),
-            cluster.unwrap_or_default()
+            origin.unwrap_or_default()
         ),
     }
 }

@@ -85,11 +85,16 @@ fn kafkas_data_is_rejected_when_it_is_added_to_a_node_that_has_run() {
     node.configure(&format!(
         "strandline.cluster.id={CLUSTER}\nlog.dirs=logs,kafka"
     ));
-    write(&node, "kafka/meta.properties", KRAFT_META);
-    write(&node, "kafka/orders-0/partition.metadata", KAFKA_PARTITION);
-    let before = tree(&node.path("kafka"));
-    assert!(start_error(&mut node).contains("kafka holds the data of Apache Kafka"));
-    assert_eq!(tree(&node.path("kafka")), before);
+    // The first start finds no `meta.properties`.
+    for (file, text) in [
+        ("kafka/orders-0/partition.metadata", KAFKA_PARTITION),
+        ("kafka/meta.properties", KRAFT_META),
+    ] {
+        write(&node, file, text);
+        let before = tree(&node.path("kafka"));
+        assert!(start_error(&mut node).contains("kafka holds the data of Apache Kafka"));
+        assert_eq!(tree(&node.path("kafka")), before);
+    }
 }
 
 #[test]
