@@ -45,7 +45,7 @@ impl CheckQuorum {
         self.last = Some((key, now));
     }
 
-    /// `commit_latency` extends the limit for a slow disk or network.
+    /// `commit_latency` extends the limit for this member's slow disk or network.
     pub fn has_lost_majority(&self, current: Leadership, commit_latency: Duration) -> bool {
         let limit = SILENCE_LIMIT.saturating_add(commit_latency);
         let key = (current.term, current.leader);

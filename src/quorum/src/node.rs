@@ -214,10 +214,15 @@ impl Node {
     }
 
     /// Whether the leader that this member knows has long shown no majority. Only for reports.
+    ///
+    /// Voters that respond but cannot flush are not lost: a report that says so invites a restore.
     pub fn has_leader_lost_majority(&self) -> bool {
         let latency = self.commit_latency();
-        self.leadership()
-            .is_some_and(|current| self.check_quorum.lock().has_lost_majority(current, latency))
+        let is_silent = |current| self.check_quorum.lock().has_lost_majority(current, latency);
+        self.leadership().is_some_and(is_silent) && {
+            let membership = self.raft.metrics().borrow().membership_config.clone();
+            !self.reaches_majority(&membership)
+        }
     }
 
     pub fn is_log_hung(&self) -> bool {

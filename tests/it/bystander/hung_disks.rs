@@ -303,6 +303,35 @@ async fn records_stay_readable_while_all_metadata_logs_hang_too() {
     .await;
 }
 
+/// Terraform's `operate restore` replaces a cluster whose status has no quorum.
+#[tokio::test(flavor = "multi_thread")]
+async fn voters_whose_metadata_logs_hang_are_not_reported_as_lost() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start_with_disks(3, &PROPERTIES).await;
+        let (controller, _) = cluster.quorum(1).leader();
+        let mut client = cluster.client(controller).await;
+        let others = [controller % 3 + 1, (controller + 1) % 3 + 1];
+        let dirs = others.map(|id| cluster.path(id).join("metadata"));
+        let hang = HungFlushes::in_this_process(&dirs);
+        let is_reported = || async {
+            let status = cluster.http_get(controller, "/cluster/status").await;
+            assert!(!status.contains(r#""quorum":null"#), "{status}");
+            let problem = "no majority of the controllers can write its metadata log";
+            status.contains(problem).then_some(())
+        };
+        let observe = async {
+            eventually("the status names the hung majority", is_reported).await;
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            eventually("the status still names it", is_reported).await;
+            drop(hang);
+        };
+        // The creation only makes the voters write, and may time out.
+        let _ = tokio::join!(client.create_topic("other", 1, &[]), observe);
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
 /// A broker with three log directories, of which the first has the metadata log. Each topic gets
 /// the directory at its index.
 async fn broker_with_three_disks(

@@ -3,8 +3,8 @@
 mod balancing;
 mod cordon;
 pub(crate) mod internal_topic_creation;
-pub(crate) mod lost_quorum;
-mod peer_identity;
+mod lost_quorum;
+pub(crate) mod peer_identity;
 mod replication_targets;
 mod rolling_restart;
 pub(crate) mod second_process;
