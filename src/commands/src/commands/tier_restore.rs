@@ -59,7 +59,7 @@ pub struct TierRestore {
     /// A first user of the new cluster, written as for kafka-storage format.
     #[arg(long, value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Show what would happen, and write nothing. Fails if the same command without this option would stop.
+    /// Show what would happen, and write nothing. Fails if it finds a reason for which the real command would stop.
     #[arg(long)]
     dry_run: bool,
     /// Take the prefix even if another cluster or another restore may still use it, or remote segments are missing.
