@@ -100,14 +100,15 @@ pub async fn delete_relay_objects<E: From<PurgeError>>(
     limit: SystemTime,
     confirm: impl Future<Output = Result<(), E>>,
 ) -> Result<bool, E> {
-    let objects = store.reads.list(Some(&store.keys.named(RELAY)));
-    let mut pages = objects.try_chunks(LISTED_AT_ONCE);
+    let mut objects = store.reads.list(Some(&store.keys.named(RELAY))).fuse();
     let (mut had_any, mut confirm) = (false, Some(confirm));
-    while let Some(page) = pages
-        .try_next()
-        .await
-        .map_err(|failed| PurgeError::from(failed.1))?
-    {
+    loop {
+        // `try_chunks` would reserve megabytes in every round, which fragments the heap.
+        let page = objects.by_ref().take(LISTED_AT_ONCE).try_collect();
+        let page: Vec<_> = page.await.map_err(PurgeError::from)?;
+        if page.is_empty() {
+            return Ok(had_any);
+        }
         had_any = true;
         let old: Vec<_> = page
             .into_iter()
@@ -119,7 +120,6 @@ pub async fn delete_relay_objects<E: From<PurgeError>>(
         }
         delete_all(store, old).await.map_err(PurgeError::from)?;
     }
-    Ok(had_any)
 }
 
 #[cfg(test)]

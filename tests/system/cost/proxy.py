@@ -32,12 +32,13 @@ class Proxy:
         self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
         threading.Thread(target=self.serve, args=[socket.create_server(("127.0.0.1", 9001), backlog=1024)], daemon=True).start()
 
-    def cluster(self, machine, size, properties=""):
-        """`NODE` in the properties stands for each node's number."""
+    def cluster(self, machine, size, properties="", setup=":"):
+        """`NODE` in the properties and the set-up stands for each node's number."""
         cluster = Cluster(machine, size, properties)
         for node in cluster.nodes:
             text = node.config.read_text().replace(ENDPOINT, "http://127.0.0.1:9001")
             node.config.write_text(text.replace("NODE", str(node.number)))
+            node.setup = setup.replace("NODE", str(node.number))
         return cluster.start()
 
     def objects(self, folder=""):

@@ -44,16 +44,14 @@ impl Step<'_> {
         &mut self,
         targets: Vec<Target>,
     ) -> Result<(), RecoveryError> {
-        let checks: Vec<_> = targets
-            .into_iter()
-            .map(|target| inspect(self.store(), self.grace(), target))
-            .collect();
+        let (store, grace) = (self.store(), self.grace());
         let concurrency = if self.mode == ScrubMode::Background {
             1
         } else {
             CONCURRENCY
         };
-        let findings: Vec<_> = futures::stream::iter(checks)
+        let findings: Vec<_> = futures::stream::iter(targets)
+            .map(|target| inspect(store, grace, target))
             .buffered(concurrency)
             .try_collect()
             .await?;
