@@ -14,8 +14,8 @@ use strandline_types::sync::{Condvar, Mutex};
 use tokio::sync::Semaphore;
 
 const READ_THREADS: usize = 8;
-/// Writes take at most this many threads, and half of the processors.
-const MAX_WRITE_THREADS: usize = 4;
+/// One thread is too slow for a replay, and leaves the other processors to the downloads.
+const WRITE_THREADS: usize = 4;
 const WRITER_NAME: &str = "cache-writer";
 /// After this time, the store serves the chunk.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,8 +73,7 @@ impl DiskThreads {
             }),
             is_overdue: Arc::default(),
         };
-        let processors = thread::available_parallelism().map_or(1, usize::from);
-        for _ in 0..(processors / 2).clamp(1, MAX_WRITE_THREADS) {
+        for _ in 0..WRITE_THREADS {
             let writes = threads.writes.clone();
             #[expect(
                 clippy::disallowed_methods,
@@ -125,7 +124,7 @@ impl DiskThreads {
     /// Stalls every later write, as a hung disk does, while `disk` is locked for writing.
     #[cfg(test)]
     pub fn wait_for(&self, disk: &Arc<strandline_types::sync::RwLock<()>>) {
-        for _ in 0..MAX_WRITE_THREADS {
+        for _ in 0..WRITE_THREADS {
             let disk = disk.clone();
             self.write(move || drop(disk.read()));
         }
