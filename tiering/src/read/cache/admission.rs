@@ -1,4 +1,4 @@
-//! Decides which chunks the disk cache takes (ADR 3). No reader waits for a write.
+//! Decides which chunks the disk cache takes (ADR 3). No reader waits for the disk.
 //!
 //! Free space takes any chunk. Only a chunk that was downloaded twice takes the place of another,
 //! so one long scan does not flush a full cache.
@@ -15,6 +15,8 @@ use crate::read::governor::Governor;
 pub(super) const WAITING_WRITES: usize = 1024;
 /// While chunks fill less than one part in so many of their memory, the disk is spared.
 const SPARING_DIVISOR: u64 = 8;
+/// The writes are behind once their chunks fill one part in so many of that memory.
+const BACKLOG_DIVISOR: u64 = 4;
 
 /// Lets a waiting write find a chunk for as long as the memory cache or a reader holds it.
 struct SharedChunk(Arc<Bytes>);
@@ -29,6 +31,20 @@ impl ChunkCache {
     pub(super) fn keep_in_memory(&self, key: ChunkKey, chunk: Bytes) {
         self.inner.chunks.insert(key, chunk);
         self.inner.chunks.run_pending_tasks();
+    }
+
+    /// Call this before [`Self::keep_downloaded`], which may evict a chunk that is not written yet.
+    pub(super) async fn give_way_to_writes(&self, chunk_bytes: u64) {
+        let inner = &self.inner;
+        let capacity = inner.chunks.policy().max_capacity().unwrap_or(0);
+        let are_behind = || {
+            let waiting = WAITING_WRITES - inner.waiting_writes.available_permits();
+            chunk_bytes.saturating_mul(waiting as u64) > capacity / BACKLOG_DIVISOR
+                || waiting > WAITING_WRITES / 2
+        };
+        if let Some(disk) = &inner.disk {
+            disk.threads.give_way(are_behind).await;
+        }
     }
 
     /// Gives a chunk from the bucket to memory, offers it to the disk, and returns it for the readers.

@@ -1,13 +1,15 @@
 //! The threads of the disk cache. Their number is limited, so a cache on a hung disk only misses.
 //!
 //! Reads share the blocking threads of the uploads. Writes have threads of their own, with the
-//! priority of the thread that opens the cache. Downloads run at a lower one, so they cannot outrun
-//! the writes when processors are scarce. The rate of the downloads still limits the writes.
+//! priority of the thread that opens the cache. Downloads run at a lower one, and can give way to
+//! writes that need only a processor. The rate of the downloads still limits the writes.
 
 use std::collections::VecDeque;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use strandline_types::sync::{Condvar, Mutex};
@@ -19,6 +21,9 @@ const WRITE_THREADS: usize = 4;
 const WRITER_NAME: &str = "cache-writer";
 /// After this time, the store serves the chunk.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// A download gives way to the writes for at most this time.
+const GIVE_WAY_TIMEOUT: Duration = Duration::from_secs(2);
+const GIVE_WAY_STEP: Duration = Duration::from_millis(4);
 
 type Write = Box<dyn FnOnce() + Send>;
 
@@ -26,9 +31,25 @@ struct Writes {
     /// `None` once the cache is closed.
     waiting: Mutex<Option<VecDeque<Write>>>,
     changed: Condvar,
+    /// The `stat` file of each thread (proc(5)). Empty on other systems than Linux.
+    states: Mutex<Vec<File>>,
 }
 
 impl Writes {
+    fn run(&self) {
+        let state = File::open("/proc/thread-self/stat");
+        self.states.lock().extend(state);
+        std::iter::from_fn(|| self.next()).for_each(|write| write());
+    }
+
+    /// Whether a thread runs or waits for a processor. A thread that waits for the disk does neither.
+    fn is_runnable(&self) -> bool {
+        self.states.lock().iter().any(|file| {
+            let mut start = [0; 64];
+            file.read_at(&mut start, 0).is_ok() && start.windows(3).any(|part| part == b") R")
+        })
+    }
+
     /// Blocks until there is a write, or the cache is closed.
     fn next(&self) -> Option<Write> {
         let mut waiting = self.waiting.lock();
@@ -51,6 +72,8 @@ impl std::fmt::Debug for Writes {
 pub(super) struct DiskThreads {
     reads: Arc<Semaphore>,
     writes: Arc<Writes>,
+    /// Hundreds of downloads may give way, so they share the last result of [`Writes::is_runnable`].
+    last_check: Mutex<Option<(Instant, bool)>>,
     /// A read has timed out, and none has ended since.
     is_overdue: Arc<AtomicBool>,
 }
@@ -70,7 +93,9 @@ impl DiskThreads {
             writes: Arc::new(Writes {
                 waiting: Mutex::new(Some(VecDeque::new())),
                 changed: Condvar::new(),
+                states: Mutex::default(),
             }),
+            last_check: Mutex::default(),
             is_overdue: Arc::default(),
         };
         for _ in 0..WRITE_THREADS {
@@ -81,7 +106,7 @@ impl DiskThreads {
             )]
             thread::Builder::new()
                 .name(WRITER_NAME.to_owned())
-                .spawn(move || std::iter::from_fn(|| writes.next()).for_each(|write| write()))?;
+                .spawn(move || writes.run())?;
         }
         Ok(threads)
     }
@@ -119,6 +144,22 @@ impl DiskThreads {
             waiting.push_back(Box::new(write));
         }
         self.writes.changed.notify_one();
+    }
+
+    /// Waits while the writes are behind and need only a processor, and so never for the disk. The
+    /// priorities alone do not make a busy scheduler prefer the writes enough. Cancel safe.
+    pub async fn give_way(&self, are_behind: impl Fn() -> bool) {
+        let began = tokio::time::Instant::now();
+        while are_behind() && began.elapsed() < GIVE_WAY_TIMEOUT && self.are_writes_runnable() {
+            tokio::time::sleep(GIVE_WAY_STEP).await;
+        }
+    }
+
+    fn are_writes_runnable(&self) -> bool {
+        let mut last = self.last_check.lock();
+        last.take_if(|(at, _)| at.elapsed() >= GIVE_WAY_STEP);
+        let check = || (Instant::now(), self.writes.is_runnable());
+        last.get_or_insert_with(check).1
     }
 
     /// Stalls every later write, as a hung disk does, while `disk` is locked for writing.
@@ -165,6 +206,39 @@ mod tests {
             writes.strong_count() == 0
         };
         assert!((0..6000).any(has_ended));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test(start_paused = true)]
+    async fn downloads_give_way_to_writes_that_compute_and_not_to_blocked_ones() {
+        let threads = DiskThreads::start().unwrap();
+        let waited = async |are_behind| {
+            let began = tokio::time::Instant::now();
+            threads.give_way(|| are_behind).await;
+            began.elapsed()
+        };
+        let (hang, disk) = std::sync::mpsc::sync_channel::<()>(1);
+        let is_computing = Arc::new(AtomicBool::new(true));
+        let (started, start) = std::sync::mpsc::sync_channel(1);
+        let flag = is_computing.clone();
+        threads.write(move || {
+            started.send(()).unwrap();
+            while flag.load(Ordering::Relaxed) {
+                std::hint::spin_loop();
+            }
+            let _ = disk.recv();
+        });
+        start.recv().unwrap();
+        let computing = [waited(false).await, waited(true).await];
+        is_computing.store(false, Ordering::Relaxed);
+        assert_eq!(computing.map(|time| time.as_secs()), [0, 2]);
+
+        let is_blocked = |_| {
+            thread::sleep(Duration::from_millis(10));
+            threads.give_way(|| true).now_or_never().is_some()
+        };
+        assert!((0..6000).any(is_blocked));
+        drop(hang);
     }
 
     #[test]

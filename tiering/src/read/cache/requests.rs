@@ -189,6 +189,7 @@ impl Requests {
             if chunk.skipped_bytes > 0 {
                 Ok(bytes)
             } else if is_downloaded {
+                cache.give_way_to_writes(chunk.bytes()).await;
                 Ok(cache.keep_downloaded(key, bytes))
             } else {
                 cache.keep_in_memory(key, bytes.clone());
