@@ -126,7 +126,7 @@ def operate(node: Node) -> None:
 
 
 def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
-    """The resources that must level off, the named pools, and the counters of the features."""
+    """The resources that must level off, the named pools with the bytes allocated outside them, and the counters of the features."""
     points = proxy.objects("restore-points")
     flat = {"bucket MB": sum(proxy.objects().values()) / 1e6, "metadata kB": points[max(points)] / 1e3}
     pools, work = {}, dict.fromkeys(FEATURES, 0.0)
@@ -136,7 +136,7 @@ def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
         allocated = int.from_bytes((node.directory / "allocated").read_bytes(), sys.byteorder) / 1e6
         # A small upload leaves most of its reservation unused, which must not hide growth of the rest.
         flat[f"node {node.number} rest of the heap MB"] = heap.pop("rest") + heap.pop("uploads")
-        flat[f"node {node.number} allocated outside the pools MB"] = allocated - sum(heap[pool] for pool in heap.keys() - MAPPED)
+        heap["allocated outside the pools"] = allocated - sum(heap[pool] for pool in heap.keys() - MAPPED)
         flat[f"node {node.number} file descriptors"] = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
         pools |= {f"node {node.number} {pool} MB": megabytes for pool, megabytes in heap.items()}
         for feature, prefix in FEATURES.items():
@@ -193,7 +193,7 @@ def soak(machine: Machine) -> None:
             operate(cluster.nodes[number % 3])
             flat, pools, work = sample(cluster, proxy)
             samples.append((flat, pools, work | {"the share group": lasting.shared_records}))
-            print(f"{time.monotonic() - began:.0f} s", flat, f"all pools: {sum(pools.values()):.1f} MB", flush=True)
+            print(f"{time.monotonic() - began:.0f} s", flat, {name: value for name, value in pools.items() if value >= 1}, flush=True)
         time.sleep(max(0, began + (number + 1) * SECONDS - time.monotonic()))
     measured(f"{number + 1} topics, producers and groups; the medians of each quarter:")
     judge(samples)
