@@ -218,11 +218,17 @@ impl Node {
     /// Voters that respond but cannot flush are not lost: a report that says so invites a restore.
     pub fn has_leader_lost_majority(&self) -> bool {
         let latency = self.commit_latency();
-        let is_silent = |current| self.check_quorum.lock().has_lost_majority(current, latency);
-        self.leadership().is_some_and(is_silent) && {
+        let is_silent = |current: &Leadership| {
+            self.check_quorum
+                .lock()
+                .has_lost_majority(*current, latency)
+        };
+        // An outbound connection closes as soon as a heartbeat times out.
+        let responds = |id: NodeId| id == self.id || self.peers.has_outbound_to(id);
+        self.leadership().filter(is_silent).is_some_and(|current| {
             let membership = self.raft.metrics().borrow().membership_config.clone();
-            !self.reaches_majority(&membership)
-        }
+            !responds(current.leader) || !crate::timers::is_majority(&membership, responds)
+        })
     }
 
     pub fn is_log_hung(&self) -> bool {

@@ -51,6 +51,12 @@ impl Drop for LeaderRequest<'_> {
     }
 }
 
+/// During a change of voters there are two sets, and an election needs a majority of each.
+pub(crate) fn is_majority(membership: &StoredMembership, counts: impl Fn(NodeId) -> bool) -> bool {
+    let mut sets = membership.membership().get_joint_config().iter();
+    sets.all(|voters| voters.iter().filter(|id| counts(**id)).count() > voters.len() / 2)
+}
+
 impl Node {
     pub async fn handle_append(&self, data: AppendRequestData) -> Response {
         let _request = LeaderRequest::arrived(&self.gate);
@@ -111,11 +117,10 @@ impl Node {
         }
     }
 
-    /// During a change of voters there are two sets, and an election needs a majority of each.
     pub fn reaches_majority(&self, membership: &StoredMembership) -> bool {
-        let is_reached = |id: &&NodeId| **id == self.id || self.peers.connection_to(**id).is_some();
-        let mut sets = membership.membership().get_joint_config().iter();
-        sets.all(|voters| voters.iter().filter(is_reached).count() > voters.len() / 2)
+        is_majority(membership, |id| {
+            id == self.id || self.peers.connection_to(id).is_some()
+        })
     }
 
     /// Sends an append without entries and without a previous entry to each voter that has none in

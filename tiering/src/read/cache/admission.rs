@@ -6,13 +6,16 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::disk::Placement;
 use super::{ChunkCache, ChunkKey, DiskCache};
 use crate::read::governor::Governor;
 
-/// The chunks in memory that wait for their write. Further ones are offered when memory evicts them.
-pub(super) const WAITING_WRITES: usize = 1024;
+/// The places for chunks that wait for their write. Further ones are offered when memory evicts them.
+pub(super) const WAITING_WRITES: usize = 4096;
+/// A chunk takes one place for each so many bytes that it begins.
+const PLACE_BYTES: usize = 64 << 10;
 /// While chunks fill less than one part in so many of their memory, the disk is spared.
 const SPARING_DIVISOR: u64 = 8;
 /// The writes are behind once their chunks fill one part in so many of that memory.
@@ -34,17 +37,19 @@ impl ChunkCache {
     }
 
     /// Call this before [`Self::keep_downloaded`], which may evict a chunk that is not written yet.
-    pub(super) async fn give_way_to_writes(&self, chunk_bytes: u64) {
+    pub(super) async fn give_way_to_writes(&self, deadline: Instant) {
+        if let Some(disk) = &self.inner.disk {
+            disk.threads
+                .give_way(deadline, || self.are_writes_behind())
+                .await;
+        }
+    }
+
+    fn are_writes_behind(&self) -> bool {
         let inner = &self.inner;
         let capacity = inner.chunks.policy().max_capacity().unwrap_or(0);
-        let are_behind = || {
-            let waiting = WAITING_WRITES - inner.waiting_writes.available_permits();
-            chunk_bytes.saturating_mul(waiting as u64) > capacity / BACKLOG_DIVISOR
-                || waiting > WAITING_WRITES / 2
-        };
-        if let Some(disk) = &inner.disk {
-            disk.threads.give_way(are_behind).await;
-        }
+        let waiting = WAITING_WRITES - inner.waiting_writes.available_permits();
+        (waiting * PLACE_BYTES) as u64 > capacity / BACKLOG_DIVISOR || waiting > WAITING_WRITES / 2
     }
 
     /// Gives a chunk from the bucket to memory, offers it to the disk, and returns it for the readers.
@@ -73,7 +78,8 @@ impl ChunkCache {
         if !is_repeated && inner.chunks.weighted_size() < capacity / SPARING_DIVISOR {
             return;
         }
-        let Ok(place) = inner.waiting_writes.clone().try_acquire_owned() else {
+        let places = chunk.len().div_ceil(PLACE_BYTES).max(1) as u32;
+        let Ok(place) = inner.waiting_writes.clone().try_acquire_many_owned(places) else {
             return;
         };
         // Downloads arrive in bursts. A waiting write does not hold its chunk, so it needs no memory.
@@ -144,16 +150,16 @@ mod tests {
         // The first 16 fill the memory for the writes of evicted chunks.
         (0..20).map(download).for_each(drop);
         let held: Vec<_> = (20..30).map(download).collect();
+        assert!(cache.are_writes_behind());
         drop(hang);
 
         let expected: Vec<_> = (0..16).chain(20..30).collect();
-        let stored = || (0..30).filter(|number| disk.contains(key(*number)));
         let is_complete = |_| {
             std::thread::sleep(Duration::from_millis(10));
-            stored().count() >= expected.len()
+            expected.iter().all(|number| disk.contains(key(*number)))
         };
         assert!((0..6000).any(is_complete));
-        assert_eq!(stored().collect::<Vec<_>>(), expected);
+        assert!(!cache.are_writes_behind());
         drop(held);
     }
 }

@@ -21,8 +21,6 @@ const WRITE_THREADS: usize = 4;
 const WRITER_NAME: &str = "cache-writer";
 /// After this time, the store serves the chunk.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// A download gives way to the writes for at most this time.
-const GIVE_WAY_TIMEOUT: Duration = Duration::from_secs(2);
 const GIVE_WAY_STEP: Duration = Duration::from_millis(4);
 
 type Write = Box<dyn FnOnce() + Send>;
@@ -148,9 +146,8 @@ impl DiskThreads {
 
     /// Waits while the writes are behind and need only a processor, and so never for the disk. The
     /// priorities alone do not make a busy scheduler prefer the writes enough. Cancel safe.
-    pub async fn give_way(&self, are_behind: impl Fn() -> bool) {
-        let began = tokio::time::Instant::now();
-        while are_behind() && began.elapsed() < GIVE_WAY_TIMEOUT && self.are_writes_runnable() {
+    pub async fn give_way(&self, deadline: tokio::time::Instant, are_behind: impl Fn() -> bool) {
+        while are_behind() && tokio::time::Instant::now() < deadline && self.are_writes_runnable() {
             tokio::time::sleep(GIVE_WAY_STEP).await;
         }
     }
@@ -214,7 +211,9 @@ mod tests {
         let threads = DiskThreads::start().unwrap();
         let waited = async |are_behind| {
             let began = tokio::time::Instant::now();
-            threads.give_way(|| are_behind).await;
+            threads
+                .give_way(began + Duration::from_secs(2), || are_behind)
+                .await;
             began.elapsed()
         };
         let (hang, disk) = std::sync::mpsc::sync_channel::<()>(1);
@@ -235,7 +234,8 @@ mod tests {
 
         let is_blocked = |_| {
             thread::sleep(Duration::from_millis(10));
-            threads.give_way(|| true).now_or_never().is_some()
+            let deadline = tokio::time::Instant::now() + Duration::from_secs(2);
+            threads.give_way(deadline, || true).now_or_never().is_some()
         };
         assert!((0..6000).any(is_blocked));
         drop(hang);

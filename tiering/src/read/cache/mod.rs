@@ -412,7 +412,7 @@ impl ChunkCache {
                 .lookups
                 .acquire()
                 .await;
-            let loads = cache.request_chunks(&segment, chunks);
+            let loads = Requests::send_lookup(&cache, &segment, chunks);
             join_all(loads.iter().map(|(_, load)| load.clone())).await;
             loads
         }
@@ -423,12 +423,7 @@ impl ChunkCache {
         segment: &Arc<RemoteLogSegmentMetadata>,
         chunks: Vec<ChunkRange>,
     ) -> Vec<(ChunkRange, Load<Bytes>)> {
-        Requests::send_now(self, |requests| {
-            chunks
-                .into_iter()
-                .map(|chunk| (chunk.clone(), requests.chunk(segment, chunk)))
-                .collect()
-        })
+        Requests::send_now(self, |requests| requests.chunks(segment, chunks))
     }
 
     /// The memory for records that are read ahead.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -11,6 +12,7 @@ use futures::future::{BoxFuture, ready};
 use strandline_types::sync::Mutex;
 use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::buffer::Buffer;
 use super::download::WantedRange;
@@ -20,11 +22,15 @@ use crate::crc32c;
 use crate::read::scheduler::join_ranges;
 use crate::side::{ChunkRange, Head, SegmentIndex, SideObject, head_bytes};
 
+/// The chunks of one turn give way to the disk cache's writes for at most this time together.
+const GIVE_WAY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Collects ranges, so that neighbours in one object share a GET. Poll the loads on the cache's
 /// threads.
 pub(crate) struct Requests {
     cache: ChunkCache,
     wanted: Mutex<HashMap<ObjectName, Vec<WantedRange>>>,
+    give_way_timeout: Duration,
 }
 
 /// The requests of several turns, whose GETs are sent together. Each clone is a member.
@@ -58,6 +64,7 @@ impl Requests {
         Self {
             cache: cache.clone(),
             wanted: Mutex::default(),
+            give_way_timeout: GIVE_WAY_TIMEOUT,
         }
     }
 
@@ -67,6 +74,28 @@ impl Requests {
         let loads = request(&requests);
         requests.send();
         loads
+    }
+
+    /// Sends the GETs for a lookup, which holds a permit and so gives way to no write.
+    pub fn send_lookup(
+        cache: &ChunkCache,
+        segment: &Arc<RemoteLogSegmentMetadata>,
+        chunks: Vec<ChunkRange>,
+    ) -> Vec<(ChunkRange, Load<Bytes>)> {
+        let mut requests = Self::new(cache);
+        requests.give_way_timeout = Duration::ZERO;
+        let loads = requests.chunks(segment, chunks);
+        requests.send();
+        loads
+    }
+
+    pub fn chunks(
+        &self,
+        segment: &Arc<RemoteLogSegmentMetadata>,
+        chunks: Vec<ChunkRange>,
+    ) -> Vec<(ChunkRange, Load<Bytes>)> {
+        let load = |chunk: ChunkRange| (chunk.clone(), self.chunk(segment, chunk));
+        chunks.into_iter().map(load).collect()
     }
 
     /// Each GET runs in a task of the cache, so it outlives a reader that is cancelled.
@@ -158,6 +187,7 @@ impl Requests {
         let download = disk
             .is_none()
             .then(|| self.range(&segment, ObjectKind::Log, chunk.positions.clone()));
+        let give_way_until = Instant::now() + self.give_way_timeout;
         async move {
             let inner = &cache.inner;
             let mut is_downloaded = false;
@@ -189,7 +219,7 @@ impl Requests {
             if chunk.skipped_bytes > 0 {
                 Ok(bytes)
             } else if is_downloaded {
-                cache.give_way_to_writes(chunk.bytes()).await;
+                cache.give_way_to_writes(give_way_until).await;
                 Ok(cache.keep_downloaded(key, bytes))
             } else {
                 cache.keep_in_memory(key, bytes.clone());
@@ -245,8 +275,6 @@ impl Requests {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::orphans::tests::store_with;
     use crate::planner::tests::remote_segment;
