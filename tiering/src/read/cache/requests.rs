@@ -77,7 +77,7 @@ impl Requests {
     }
 
     /// Sends the GETs for a lookup, which holds a permit and so gives way to no write.
-    pub fn send_lookup(
+    pub(super) fn send_lookup(
         cache: &ChunkCache,
         segment: &Arc<RemoteLogSegmentMetadata>,
         chunks: Vec<ChunkRange>,
