@@ -128,17 +128,26 @@ impl Node {
 
     /// Asks for membership as long as this process is no member, the recorded member differs from
     /// it, or it should vote and does not.
+    ///
+    /// A new member gets the entry that adds it before that entry is committed. The next leader
+    /// may lack the entry, and would then never contact the member. So the member asks until it
+    /// has applied the entry.
     pub async fn join(self: Arc<Self>) {
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = tokio::time::sleep(JOIN_RETRY) => {}
             }
-            let membership = self.raft.metrics().borrow().membership_config.clone();
+            let (membership, applied) = {
+                let metrics = self.raft.metrics();
+                let metrics = metrics.borrow();
+                (metrics.membership_config.clone(), metrics.last_applied)
+            };
+            let is_applied = *membership.log_id() <= applied;
             let membership = membership.membership();
             let known = membership.get_node(&self.id) == Some(&self.member);
             let votes = membership.voter_ids().any(|v| v == self.id);
-            if known && (votes || !self.should_vote(&self.member)) {
+            if known && (votes || (is_applied && !self.should_vote(&self.member))) {
                 continue;
             }
             if self.leads() {

@@ -386,6 +386,11 @@ impl Quorum {
     }
 
     #[cfg(test)]
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
+    #[cfg(test)]
     pub(crate) fn close_connections(&self) {
         self.node.peers.close();
     }

@@ -1,5 +1,6 @@
 //! Quorums of one and of three members, in this process and on loopback.
 
+mod brokers;
 mod large_entries;
 mod leader_reports;
 
@@ -365,27 +366,6 @@ async fn a_voter_with_an_empty_disk_is_a_new_member_in_the_place_of_the_old_one(
     cluster.stop(leader).await;
     cluster.leader().await;
     write(&cluster.running[&other], "after").await;
-}
-
-#[tokio::test]
-async fn a_broker_that_does_not_vote_follows_and_submits() {
-    let cluster = Cluster::start().await;
-    let directory = TempDir::new().unwrap();
-    let options = QuorumOptions {
-        founds: false,
-        listener: None,
-        voters: cluster.addresses.clone(),
-        ..options(directory.path(), 9)
-    };
-    let broker = Quorum::open(options).await.unwrap();
-    write(&broker, "k").await;
-    assert_eq!(configs(&broker), 1);
-    let description = broker.describe().await.unwrap();
-    assert_eq!(
-        (description.voters.len(), description.observers.len()),
-        (3, 1)
-    );
-    assert_eq!(description.observers[0].node_id, 9);
 }
 
 /// Retries until a leader responds, because an election may come between on a busy machine.
