@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::mpsc;
 
 use crate::broker::http_get;
 use kafka_protocol::messages as m;
@@ -17,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::broker_errors::{ErrorWatch, abandon};
 use crate::kill::Moment;
-use crate::wait::eventually;
+use crate::wait::{PATIENCE, eventually};
 
 /// A running cluster; a node that was stopped keeps its data. Errors fail the test as with a [`crate::TestBroker`].
 pub struct TestCluster {
@@ -259,18 +260,39 @@ impl TestCluster {
     }
 
     pub async fn resume(&mut self, id: i32) {
-        let server = Server::start(self.settings(id)).await;
-        self.running.insert(id, server.expect("the broker starts"));
+        self.resume_together(&[id]).await;
     }
 
     /// Starts nodes of which none is ready before the others are there.
     pub async fn resume_together(&mut self, ids: &[i32]) {
         let starting = ids.iter().map(|id| {
             let settings = self.settings(*id);
-            async move { (*id, Server::start(settings).await.expect("a node starts")) }
+            async move {
+                let started = tokio::time::timeout(2 * PATIENCE, Server::start(settings)).await;
+                let started = started.unwrap_or_else(|_| panic!("node {id} hangs in its start"));
+                (*id, started.expect("a node starts"))
+            }
         });
         let started = futures::future::join_all(starting).await;
         self.running.extend(started);
+    }
+
+    /// Blocks the threads of a node's quorum member until the result is dropped. The node's listeners
+    /// are then in the state of a process that has just been resumed: it knows nothing new.
+    pub async fn pause_quorum_member(&self, id: i32) -> Vec<mpsc::Sender<()>> {
+        let threads = self.quorum(id).threads();
+        let mut resume = Vec::new();
+        for _ in 0..threads.metrics().num_workers() {
+            let (sender, resumed) = mpsc::channel();
+            let (blocks, blocked) = tokio::sync::oneshot::channel();
+            threads.spawn(async move {
+                let _ = blocks.send(());
+                let _ = resumed.recv_timeout(2 * PATIENCE);
+            });
+            blocked.await.expect("the thread is blocked");
+            resume.push(sender);
+        }
+        resume
     }
 
     /// The node's disk is lost: it comes back with an empty one.

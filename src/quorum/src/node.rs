@@ -198,13 +198,17 @@ impl Node {
 
     /// `None` while this member knows no leader.
     pub fn leadership(&self) -> Option<Leadership> {
-        let last_contact = *self.last_contact.lock();
+        // openraft's metrics stand still during a write, so a stalled leader proves no majority.
+        let writing_since = self.log.activity().writing_since;
+        let stale_for = writing_since.map_or(Duration::ZERO, |since| since.elapsed());
+        let last_working_leader = *self.last_working_leader.borrow();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         let since_majority = if metrics.state == ServerState::Leader {
-            metrics.millis_since_quorum_ack.map(Duration::from_millis)
+            let age = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+            age.map(|age| age.saturating_add(stale_for))
         } else {
-            last_contact.map(|at| at.elapsed())
+            last_working_leader.map(|at| at.elapsed())
         };
         Some(Leadership {
             term: metrics.current_term,
@@ -223,8 +227,13 @@ impl Node {
                 .lock()
                 .has_lost_majority(*current, latency)
         };
-        // An outbound connection closes as soon as a heartbeat times out.
-        let responds = |id: NodeId| id == self.id || self.peers.has_outbound_to(id);
+        // An outbound connection closes as soon as a heartbeat times out. An inbound one stays open
+        // for longer, so only the heartbeats on it count.
+        let responds = |id: NodeId| {
+            id == self.id
+                || self.peers.has_outbound_to(id)
+                || self.peers.has_recent_heartbeat(id, HEARTBEAT_TIMEOUT)
+        };
         self.leadership().filter(is_silent).is_some_and(|current| {
             let membership = self.raft.metrics().borrow().membership_config.clone();
             !responds(current.leader) || !crate::timers::is_majority(&membership, responds)

@@ -332,6 +332,37 @@ async fn voters_whose_metadata_logs_hang_are_not_reported_as_lost() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_metadata_log_hangs_notices_the_loss_of_the_other_voters() {
+    with_flush_shim(Box::pin(async {
+        let mut cluster = TestCluster::start_apart(3, &[]).await;
+        let described = eventually("a leader", || cluster.quorum(1).describe()).await;
+        let (leader, broker) = (cluster.quorum(described.leader), cluster.quorum(1));
+        let hang = HungFlushes::in_this_process(&[cluster.path(described.leader).to_owned()]);
+        let mut client = cluster.client(1).await;
+        let observe = async {
+            eventually("the write hangs", || async { leader.slow_disk() }).await;
+            let mut paused = Vec::new();
+            for voter in &described.voters {
+                if voter.node_id != described.leader {
+                    paused.push(cluster.pause_quorum_member(voter.node_id).await);
+                }
+            }
+            eventually("no report names a leader", || async {
+                (!leader.reports_leader() && !broker.reports_leader()).then_some(())
+            })
+            .await;
+            assert!(!leader.is_active_controller());
+            drop((hang, paused));
+        };
+        // The creation only makes the leader write, and may time out.
+        let _ = tokio::join!(client.create_topic("other", 1, &[]), observe);
+        eventually("a leader again", || broker.describe()).await;
+        cluster.stop_all().await;
+    }))
+    .await;
+}
+
 /// A broker with three log directories, of which the first has the metadata log. Each topic gets
 /// the directory at its index.
 async fn broker_with_three_disks(

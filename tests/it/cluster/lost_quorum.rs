@@ -1,8 +1,10 @@
 //! The reports of a cluster whose active controller has outlived the other voters.
 
+use std::time::Duration;
+
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use strandline_tests::{TestCluster, eventually, topic_name};
+use strandline_tests::{TestCluster, eventually, topic_name, within};
 use strandline_wire::{ApiKey, ErrorCode};
 
 const ACTIVE: &str = "\nkafka_controller_kafkacontroller_activecontrollercount 1";
@@ -67,4 +69,27 @@ async fn a_leader_without_a_majority_reports_no_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_reports_no_leader_if_its_controller_has_no_majority() {
     the_survivor_is_no_leader(TestCluster::start_apart(3, &[]).await, Some(1)).await;
+}
+
+/// A controller closes a silent inbound connection after 15 s. The reports must not wait for that.
+#[tokio::test(flavor = "multi_thread")]
+async fn voters_that_fall_silent_count_as_lost_while_their_connections_are_open() {
+    let mut cluster = TestCluster::start_apart(3, &[]).await;
+    let described = eventually("a leader", || cluster.quorum(1).describe()).await;
+    let (leader, broker) = (cluster.quorum(described.leader), cluster.quorum(1));
+    let mut paused = Vec::new();
+    for voter in &described.voters {
+        if voter.node_id != described.leader {
+            paused.push(cluster.pause_quorum_member(voter.node_id).await);
+        }
+    }
+    let is_lost = async || (!leader.reports_leader() && !broker.reports_leader()).then_some(());
+    within(Duration::from_secs(14), "no report names a leader", is_lost)
+        .await
+        .unwrap();
+    assert!(!leader.is_active_controller());
+
+    drop(paused);
+    eventually("a leader again", || broker.describe()).await;
+    cluster.stop_all().await;
 }

@@ -1,9 +1,6 @@
 //! A leader that was paused and replaced returns retriable errors instead of its old state, and a
 //! leader that was not replaced keeps serving while the quorum has no leader.
 
-use std::sync::mpsc;
-use std::time::Duration;
-
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -212,30 +209,12 @@ async fn prefer_broker_1(cluster: &TestCluster, topic: &str) {
     .await;
 }
 
-/// Blocks the threads of a node's quorum member until the result is dropped. The node's listeners
-/// are then in the state of a process that has just been resumed: it knows nothing new.
-async fn pause_quorum_member(cluster: &TestCluster, id: i32) -> Vec<mpsc::Sender<()>> {
-    let threads = cluster.quorum(id).threads();
-    let mut resume = Vec::new();
-    for _ in 0..threads.metrics().num_workers() {
-        let (sender, resumed) = mpsc::channel();
-        let (blocks, blocked) = tokio::sync::oneshot::channel();
-        threads.spawn(async move {
-            let _ = blocks.send(());
-            let _ = resumed.recv_timeout(Duration::from_secs(120));
-        });
-        blocked.await.unwrap();
-        resume.push(sender);
-    }
-    resume
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_leader_returns_retriable_errors_instead_of_its_old_state() {
     let cluster = cluster_led_by_broker_1().await;
     let (old, new) = (Broker(&cluster, 1), Broker(&cluster, 2));
     let epoch = cluster.partition(TOPIC, 0).await.unwrap().leader_epoch;
-    let paused = pause_quorum_member(&cluster, 1).await;
+    let paused = cluster.pause_quorum_member(1).await;
     assert_eq!(eventually("broker 2 leads", || new.produce()).await, 1);
     eventually("broker 2 coordinates", || new.commit(2)).await;
     let producer = eventually("a new producer epoch", || new.init_producer()).await;
@@ -286,7 +265,7 @@ async fn a_coordinator_that_was_just_replaced_fences_no_client() {
     let (old, new) = (Broker(&cluster, 1), Broker(&cluster, 2));
     // This error needs a new confirmation, which begins a whole lease.
     assert_eq!(old.fetch(2, -1).await.error_code, OUT_OF_RANGE);
-    let _paused = pause_quorum_member(&cluster, 1).await;
+    let _paused = cluster.pause_quorum_member(1).await;
     for topic in [TRANSACTIONS_TOPIC, OFFSETS_TOPIC] {
         reassign(&cluster, topic, &[2, 3]).await;
     }

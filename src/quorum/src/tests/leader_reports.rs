@@ -76,3 +76,53 @@ async fn a_leader_without_a_majority_is_not_reported_and_a_single_voter_is() {
     // The single voter has heard from no other voter for longer.
     assert!(single.is_active_controller() && single.describe().await.is_some());
 }
+
+/// Forwards connections to `target` until the task is aborted, and then closes them.
+async fn forward(listener: tokio::net::TcpListener, target: String) {
+    let mut connections = tokio::task::JoinSet::new();
+    while let Ok((mut near, _)) = listener.accept().await {
+        let target = target.clone();
+        connections.spawn(async move {
+            let mut far = tokio::net::TcpStream::connect(target).await?;
+            tokio::io::copy_bidirectional(&mut near, &mut far).await
+        });
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_accepts_no_connections_is_reported_over_those_that_it_opens() {
+    let directories = [1, 2, 3].map(|id| (id, TempDir::new().unwrap()));
+    let (mut all, mut forwarders, mut voters) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    for (id, directory) in &directories {
+        let mut options = options(directory.path(), *id);
+        let front = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = front.local_addr().unwrap().to_string();
+        voters.insert(*id, address.clone());
+        let target = std::mem::replace(&mut options.listener.as_mut().unwrap().address, address);
+        forwarders.insert(*id, tokio::spawn(forward(front, target)));
+        all.push(options);
+    }
+    let mut cluster = Cluster {
+        directories: directories.into(),
+        addresses: voters.clone(),
+        running: BTreeMap::new(),
+    };
+    for mut options in all {
+        options.voters = voters.clone();
+        let id = options.node_id.0;
+        let quorum = Quorum::open(options).await.unwrap();
+        cluster.running.insert(id, Arc::new(quorum));
+    }
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    let leader = cluster.leader().await;
+    forwarders[&leader].abort();
+
+    // Longer than the silence after which a leader counts as lost.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let follower = &cluster.running[&(leader % 3 + 1)];
+    let deadline = Instant::now() + PATIENCE;
+    while !follower.reports_leader() || follower.describe().await.is_none() {
+        assert!(Instant::now() < deadline, "no leader is reported");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
