@@ -156,10 +156,9 @@ mod tests {
         let expected: Vec<_> = (0..16).chain(20..30).collect();
         let is_complete = |_| {
             std::thread::sleep(Duration::from_millis(10));
-            expected.iter().all(|number| disk.contains(key(*number)))
+            !cache.are_writes_behind() && expected.iter().all(|number| disk.contains(key(*number)))
         };
         assert!((0..6000).any(is_complete));
-        assert!(!cache.are_writes_behind());
         drop(held);
     }
 }

@@ -76,8 +76,9 @@ impl Requests {
         loads
     }
 
-    /// Sends the GETs for a lookup, which holds a permit and so gives way to no write.
-    pub(super) fn send_lookup(
+    /// Sends the GETs for a lookup, which gives way to no write. Only a chunk that a turn is
+    /// already loading can delay it, by at most [`GIVE_WAY_TIMEOUT`].
+    pub fn send_lookup(
         cache: &ChunkCache,
         segment: &Arc<RemoteLogSegmentMetadata>,
         chunks: Vec<ChunkRange>,

@@ -9,7 +9,7 @@ use strandline_types::{Offset, RemoteLogSegmentMetadata};
 
 use super::{BatchOutline, HEADER_BYTES, RemoteReader};
 use crate::crc32c;
-use crate::read::cache::{FetchError, Load};
+use crate::read::cache::{FetchError, Load, Requests};
 use crate::side::{ChunkRange, SegmentIndex};
 
 /// A missing chunk is loaded with those behind it, up to this size.
@@ -237,7 +237,7 @@ impl OpenSegment {
             return cache.run(cache.look_up(self.segment.clone(), chunks)).await;
         };
         *so_far += chunks.iter().map(ChunkRange::bytes).sum::<u64>();
-        Ok(cache.request_chunks(&self.segment, chunks))
+        Ok(Requests::send_lookup(cache, &self.segment, chunks))
     }
 
     /// `None` unless the bytes lie in one chunk that has arrived.
