@@ -54,7 +54,7 @@ pub type SupportedFeatures = BTreeMap<String, LevelRange>;
 
 /// Kafka's features have the levels of Kafka 4.3.
 const FEATURES: [(&str, i16, i16); 8] = [
-    (STRANDLINE_VERSION, 1, LEVEL_4),
+    (STRANDLINE_VERSION, 1, LEVEL_5),
     ("metadata.version", 30, 30),
     ("kraft.version", 1, 1),
     ("eligible.leader.replicas.version", 1, 1),
@@ -82,12 +82,19 @@ pub const LEVELS: [(i16, &str); 3] = [
 
 /// Each level of [`STRANDLINE_VERSION`] with the things that it switches on, for operators.
 pub fn levels() -> impl Iterator<Item = (i16, &'static str)> {
-    LEVELS.into_iter().chain([(
-        LEVEL_4,
-        "cordoned brokers, eviction from full disks, restore points with lists of any length and a shared base, \
-         the usage history, idle partitions, the last records of deleted topics, dead-letter topics, \
-         updates of share state, cluster links, relay replication",
-    )])
+    LEVELS.into_iter().chain([
+        (
+            LEVEL_4,
+            "cordoned brokers, eviction from full disks, restore points with lists of any length and a shared base, \
+             the usage history, idle partitions, the last records of deleted topics, dead-letter topics, \
+             updates of share state, cluster links, relay replication",
+        ),
+        (
+            LEVEL_5,
+            "producer ids that no other cluster has, links that exclude names and move groups, \
+             gaps and repairs of mirrors",
+        ),
+    ])
 }
 
 /// The level that has manifest pages.
@@ -96,8 +103,12 @@ pub const PAGES: i16 = 2;
 /// The level of release 0.1.2.
 pub const LEVEL_3: i16 = 3;
 
-/// The level of release 0.1.3. A new format needs level 5 (ADR 72).
+/// The level of release 0.1.3.
 pub const LEVEL_4: i16 = 4;
+
+/// The level of release 0.1.4, and so of each new format (ADR 72).
+#[doc(hidden)]
+pub const LEVEL_5: i16 = 5;
 
 /// The levels that this release supports.
 pub fn supported() -> SupportedFeatures {
@@ -234,10 +245,8 @@ fn written_above(image: &ClusterImage, feature: &str, level: i16) -> Option<Stri
 }
 
 /// Nothing is written that the finalised level does not have.
-pub(crate) fn check_level(
-    image: &ClusterImage,
-    levels: impl Iterator<Item = i16>,
-) -> Result<(), Refusal> {
+#[doc(hidden)]
+pub fn check_level(image: &ClusterImage, levels: impl Iterator<Item = i16>) -> Result<(), Refusal> {
     // A new cluster gets its levels with its first records.
     let level = match image.feature_level(STRANDLINE_VERSION) {
         0 => return Ok(()),

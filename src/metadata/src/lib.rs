@@ -17,6 +17,7 @@ mod image;
 pub mod link;
 mod partition_image;
 mod prefix_image;
+mod producer_ids;
 pub mod quota;
 mod record;
 pub mod recovery;

@@ -89,6 +89,8 @@ impl ClusterRecord {
     pub fn level(&self) -> i16 {
         match self {
             Self::Base(record) => record.level(),
+            Self::Extension(RecordExtension::Link(link)) => link.level(),
+            Self::Extension(RecordExtension::Mirror(mirror)) => mirror.level(),
             Self::Extension(
                 RecordExtension::Cordoned(_)
                 | RecordExtension::Uncordoned(_)
@@ -96,9 +98,7 @@ impl ClusterRecord {
                 | RecordExtension::Activity(_)
                 | RecordExtension::UnsavedTopic(_)
                 | RecordExtension::ForgetUnsavedTopic(_)
-                | RecordExtension::Link(_)
-                | RecordExtension::RemoveLink(_)
-                | RecordExtension::Mirror(_),
+                | RecordExtension::RemoveLink(_),
             ) => LEVEL_4,
         }
     }

@@ -71,6 +71,12 @@ impl Drop for Reservation<'_> {
 
 impl ProducerIds {
     pub async fn next(&self, quorum: &Quorum) -> Result<i64, ProducerIdError> {
+        // A block from before a rise of the level has ids that other clusters use too.
+        let base = quorum.image().producer_id_base();
+        {
+            let mut block = self.block.lock();
+            block.left.start = block.left.start.max(base);
+        }
         self.next_by(|| async {
             let change = quorum.submit(Command::AllocateProducerIds).await;
             let change = change.map_err(|e| ProducerIdError::Quorum(Arc::new(e)))?;

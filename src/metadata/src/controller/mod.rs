@@ -466,7 +466,7 @@ fn decide_at_any_level(
             configs::replace_configs(image, context, &resource, &configs)?
         }
         Command::AllocateProducerIds => {
-            let first = image.next_producer_id;
+            let first = image.first_free_producer_id();
             let next = MetadataRecord::NextProducerId(first + PRODUCER_ID_BLOCK);
             return Ok(Decision {
                 records: vec![next],

@@ -34,8 +34,10 @@ pub fn add_identity(
     claim: &RestoreClaim,
     first_leader_epoch: LeaderEpoch,
 ) -> RestoreState {
+    image.apply(MetadataRecord::ClusterId(claim.cluster_id.clone()));
     let first_producer_id = PRODUCER_IDS_PER_RESTORE
         .saturating_mul(claim.number.into())
+        .saturating_add(image.producer_id_base())
         .max(image.next_producer_id);
     let points = image.recovery().points().map(|point| point.id);
     let newest = points.fold(image.newest_upload(), u64::max);
@@ -44,7 +46,6 @@ pub fn add_identity(
         .saturating_add(1)
         .max(claim.number.into());
     let first_point = range.saturating_mul(UPLOADS_PER_BRANCH);
-    image.apply(MetadataRecord::ClusterId(claim.cluster_id.clone()));
     image.apply(MetadataRecord::NextProducerId(first_producer_id));
     image.apply(MetadataRecord::NewestUpload(first_point));
     for handover in &claim.stores {

@@ -1,14 +1,19 @@
 //! Links to other clusters, and their mirrors: topics that have the records of a source topic at the
 //! same offsets (ADR 82). The source's address and credentials are in the brokers' files.
 
+mod partition;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use minicbor::{Decode, Encode};
-use strandline_types::{Offset, TimestampMs, TopicId};
+use strandline_types::{LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartition};
 
+#[doc(hidden)]
+pub use self::partition::{FaultKind, MirrorPartition, PartitionFault, Repair, SkippedOffsets};
 use crate::controller::NewTopic;
+use crate::features::{LEVEL_4, LEVEL_5};
 use crate::{ClusterImage, RecordExtension};
 
 /// The leader epoch of a committed offset that a link has copied. Clients see −1, because a Java
@@ -40,6 +45,93 @@ pub struct Link {
     #[n(7)]
     #[cbor(default)]
     pub promoted: BTreeSet<String>,
+    /// `None` in a link of level 4, which has the default.
+    #[n(8)]
+    #[doc(hidden)]
+    pub exclusions: Option<Exclusions>,
+    /// By group. Never empty, so that a link without moves has the bytes of level 4.
+    #[n(9)]
+    pub(crate) moves: Option<BTreeMap<String, GroupMove>>,
+}
+
+/// The names that a link leaves out although they match.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
+pub struct Exclusions {
+    /// Regular expressions for whole names. An empty one excludes nothing.
+    #[n(0)]
+    pub topics: String,
+    #[n(1)]
+    pub groups: String,
+    /// Otherwise all topics that begin with two underscores are left out, as at level 4.
+    #[n(2)]
+    pub only_internal_topics: bool,
+}
+
+/// How far a group has moved to this cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+#[doc(hidden)]
+pub enum GroupMove {
+    /// It has read further here than at the source, without a promotion. An offset that it then
+    /// loses is not copied again, or the group would repeat its records.
+    #[n(0)]
+    ReadsHere,
+    #[n(1)]
+    Promoting,
+    /// It was promoted, and has gone back to the source since.
+    #[n(2)]
+    PromotingAgain,
+    /// Its offsets are no longer copied.
+    #[n(3)]
+    Promoted,
+}
+
+impl GroupMove {
+    pub fn is_promoting(self) -> bool {
+        matches!(self, Self::Promoting | Self::PromotingAgain)
+    }
+}
+
+impl Link {
+    #[doc(hidden)]
+    pub fn moves(&self) -> impl Iterator<Item = (&String, GroupMove)> {
+        let moves = self.moves.iter().flatten();
+        moves.map(|(group, state)| (group, *state))
+    }
+
+    #[doc(hidden)]
+    pub fn move_of(&self, group: &str) -> Option<GroupMove> {
+        self.moves.as_ref()?.get(group).copied()
+    }
+
+    pub(crate) fn set_move(&mut self, group: &str, state: Option<GroupMove>) {
+        let mut moves = self.moves.take().unwrap_or_default();
+        match state {
+            Some(state) => moves.insert(group.to_owned(), state),
+            None => moves.remove(group),
+        };
+        self.moves = (!moves.is_empty()).then_some(moves);
+    }
+
+    /// Returns whether a group was being promoted.
+    pub(crate) fn cancel_moves(&mut self) -> bool {
+        let pending = self.moves().filter(|(_, state)| state.is_promoting());
+        let pending: Vec<_> = pending.map(|(group, at)| (group.clone(), at)).collect();
+        for (group, state) in &pending {
+            let was_promoted = *state == GroupMove::PromotingAgain;
+            self.set_move(group, was_promoted.then_some(GroupMove::Promoted));
+        }
+        !pending.is_empty()
+    }
+
+    pub(crate) fn level(&self) -> i16 {
+        if self.exclusions.is_some() || self.moves.is_some() {
+            LEVEL_5
+        } else {
+            LEVEL_4
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -56,7 +148,7 @@ pub enum MirrorState {
     /// An ordinary topic.
     #[n(3)]
     Promoted,
-    /// The source no longer continues these records. Only a failover or a deletion follows.
+    /// The source no longer continues any partition. Only a failover or a deletion follows.
     #[n(4)]
     Failed,
 }
@@ -106,10 +198,13 @@ pub struct Mirror {
     /// The settings that an operator has set, and that do not follow the source.
     #[n(9)]
     pub overridden: BTreeSet<String>,
-    /// The source's end offsets when the mirror was created. No later record may be skipped.
+    /// The source's end offsets when the mirror was created. No later record is skipped in silence.
     #[n(10)]
     #[cbor(default)]
     pub history_ends: Vec<Offset>,
+    /// Only those with a gap or a fault, now or earlier.
+    #[n(11)]
+    pub(crate) partitions: Option<BTreeMap<i32, MirrorPartition>>,
 }
 
 impl Mirror {
@@ -127,12 +222,21 @@ impl Mirror {
             caught_up_ms: 0,
             end_offsets: Vec::new(),
             history_ends: Vec::new(),
+            partitions: None,
             overridden: link.settings.keys().cloned().collect(),
         }
     }
 
     pub fn is_read_only(&self) -> bool {
         self.state != MirrorState::Promoted
+    }
+
+    pub(crate) fn level(&self) -> i16 {
+        if self.partitions.is_some() {
+            LEVEL_5
+        } else {
+            LEVEL_4
+        }
     }
 }
 
@@ -178,6 +282,75 @@ pub enum LinkCommand {
     /// With the end offsets of each mirror.
     #[n(9)]
     FinishPromotion(#[n(0)] BTreeMap<TopicId, Vec<Offset>>),
+    /// Replaces the patterns and the exclusions of the link with this name.
+    #[n(10)]
+    #[doc(hidden)]
+    Alter(#[n(0)] Link),
+    /// Begins the promotion of these topics and groups of a link.
+    #[n(11)]
+    #[doc(hidden)]
+    PromoteTogether(
+        #[n(0)] String,
+        #[n(1)] BTreeSet<String>,
+        #[n(2)] BTreeSet<String>,
+    ),
+    /// As [`Self::FinishPromotion`], with the groups of a link.
+    #[n(12)]
+    #[doc(hidden)]
+    FinishTogether(
+        #[n(0)] String,
+        #[n(1)] BTreeMap<TopicId, Vec<Offset>>,
+        #[n(2)] BTreeSet<String>,
+    ),
+    /// These groups of a link have read further here than at the source.
+    #[n(13)]
+    #[doc(hidden)]
+    NoteReaders(#[n(0)] String, #[n(1)] BTreeSet<String>),
+    #[n(14)]
+    #[doc(hidden)]
+    Skip(#[n(0)] Vec<(TopicIdPartition, SkippedOffsets)>),
+    /// By the leader of this epoch. The other partitions of the mirror are still copied.
+    #[n(15)]
+    #[doc(hidden)]
+    FailPartition(
+        #[n(0)] TopicIdPartition,
+        #[n(1)] LeaderEpoch,
+        #[n(2)] PartitionFault,
+    ),
+    /// Is rejected unless the partition still has this fault.
+    #[n(16)]
+    #[doc(hidden)]
+    Repair(
+        #[n(0)] TopicIdPartition,
+        #[n(1)] PartitionFault,
+        #[n(2)] Repair,
+    ),
+}
+
+impl LinkCommand {
+    /// The lowest level at which every controller knows the command and all its fields.
+    #[doc(hidden)]
+    pub fn level(&self) -> i16 {
+        match self {
+            Self::Create(link) => link.level(),
+            Self::Delete(_)
+            | Self::Act(..)
+            | Self::AddMirror(..)
+            | Self::FollowPartitions(..)
+            | Self::FollowSettings(..)
+            | Self::NoteCaughtUp(..)
+            | Self::Fail(..)
+            | Self::CancelPromotion(..)
+            | Self::FinishPromotion(_) => LEVEL_4,
+            Self::Alter(_)
+            | Self::PromoteTogether(..)
+            | Self::FinishTogether(..)
+            | Self::NoteReaders(..)
+            | Self::Skip(_)
+            | Self::FailPartition(..)
+            | Self::Repair(..) => LEVEL_5,
+        }
+    }
 }
 
 /// Cheap to clone and to compare.
@@ -227,7 +400,10 @@ impl LinkImage {
     ) -> impl Iterator<Item = RecordExtension> {
         self.records().map(move |mut record| {
             match &mut record {
-                RecordExtension::Link(link) => link.adds_topics = false,
+                RecordExtension::Link(link) => {
+                    link.adds_topics = false;
+                    link.cancel_moves();
+                }
                 RecordExtension::Mirror(mirror)
                     if mirror.is_read_only() && has_gap(mirror.topic_id) =>
                 {

@@ -1,15 +1,18 @@
 //! Links and the states of their mirrors.
 
+mod faults;
+mod promotion;
+
 use std::collections::BTreeMap;
 
-use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, is_internal_topic};
+use strandline_types::{LeaderEpoch, TopicIdPartition, is_internal_topic};
 
 use super::configs::{ConfigChange, ConfigOperation, alter_configs};
 use super::restore::check_placed;
 use super::topics::{NewTopic, create_partitions, create_topic};
 use super::{Command, ControllerContext, Refusal};
 use crate::config::{TIER_BY_DEFAULT, TIER_KEY, TopicConfig, validate_topic_configs};
-use crate::link::{Link, LinkAction, LinkCommand, Mirror, MirrorState};
+use crate::link::{GroupMove, Link, LinkAction, LinkCommand, Mirror, MirrorState};
 use crate::{
     ClusterImage, ClusterRecord, ConfigResource, MetadataRecord, PartitionImage, RecordExtension,
 };
@@ -49,30 +52,31 @@ pub(super) fn decide(
             });
             Ok(noted.map(record).into_iter().collect())
         }
-        LinkCommand::Fail(id, reason) => {
-            let Some((failed, name)) = copying(id) else {
-                return Ok(Vec::new());
-            };
-            // Topics that are promoted together must not be promoted in part.
-            let others = image.links.mirrors_of(&failed.link).map(|m| m.topic_id);
-            let others = others.filter(|_| failed.state == MirrorState::Promoting);
-            let mut records = cancel_promotion(image, others, &format!("{name} has failed"));
+        LinkCommand::Fail(id, reason) => Ok(copying(id).map_or(Vec::new(), |(failed, _)| {
+            let mut records = promotion::cancel_with_failed(image, &failed);
             records.push(in_state(&failed, MirrorState::Failed, Some(reason)));
-            Ok(records)
+            records
+        })),
+        LinkCommand::CancelPromotion(ids, reason) => Ok(promotion::cancel(image, ids, &reason)),
+        LinkCommand::FinishPromotion(ends) => Ok(promotion::finish(image, &ends, None)),
+        LinkCommand::Alter(altered) => alter(image, altered),
+        LinkCommand::PromoteTogether(name, topics, groups) => {
+            promotion::begin(image, find(image, &name)?, &topics, &groups)
         }
-        LinkCommand::CancelPromotion(ids, reason) => Ok(cancel_promotion(image, ids, &reason)),
-        LinkCommand::FinishPromotion(ends) => {
-            let is_ready = |(id, offsets): (&TopicId, &Vec<Offset>)| {
-                is_promoting(image, *id)
-                    && image.topic_by_id(*id).map(|t| t.partitions.len()) == Some(offsets.len())
-            };
-            let is_current = ends.iter().all(is_ready);
-            Ok(if is_current {
-                make_writable(image, &ends)
-            } else {
-                Vec::new()
-            })
+        LinkCommand::FinishTogether(name, ends, groups) => {
+            let groups = Some((find(image, &name)?, &groups));
+            Ok(promotion::finish(image, &ends, groups))
         }
+        LinkCommand::NoteReaders(name, groups) => {
+            let mut link = find(image, &name)?.clone();
+            for group in &groups {
+                link.set_move(group, link.move_of(group).or(Some(GroupMove::ReadsHere)));
+            }
+            Ok(vec![link_record(link)])
+        }
+        LinkCommand::Skip(gaps) => Ok(faults::skip(image, gaps)),
+        LinkCommand::FailPartition(id, epoch, fault) => Ok(faults::fail(image, id, epoch, fault)),
+        LinkCommand::Repair(id, fault, repair) => faults::repair(image, id, &fault, repair),
     }
 }
 
@@ -171,11 +175,15 @@ fn in_state(mirror: &Mirror, state: MirrorState, reason: Option<String>) -> Clus
     })
 }
 
+fn link_record(link: Link) -> ClusterRecord {
+    ClusterRecord::Extension(RecordExtension::Link(link))
+}
+
 fn adding_topics(link: &Link, adds_topics: bool) -> ClusterRecord {
-    ClusterRecord::Extension(RecordExtension::Link(Link {
+    link_record(Link {
         adds_topics,
         ..link.clone()
-    }))
+    })
 }
 
 fn base(records: Vec<MetadataRecord>) -> Vec<ClusterRecord> {
@@ -191,10 +199,6 @@ fn name_of<'a>(image: &'a ClusterImage, mirror: &Mirror) -> &'a str {
     image
         .topic_by_id(mirror.topic_id)
         .map_or("", |topic| &topic.name)
-}
-
-fn is_promoting(image: &ClusterImage, id: TopicId) -> bool {
-    image.links.mirror(id).map(|mirror| mirror.state) == Some(MirrorState::Promoting)
 }
 
 fn create(image: &ClusterImage, context: &ControllerContext, mut link: Link) -> Decided {
@@ -224,6 +228,21 @@ fn create(image: &ClusterImage, context: &ControllerContext, mut link: Link) -> 
     Ok(vec![adding_topics(&link, true)])
 }
 
+/// A mirror stays one, whether or not its name still matches.
+fn alter(image: &ClusterImage, altered: Link) -> Decided {
+    let link = find(image, &altered.name)?;
+    // A link whose mirrors are all promoted has stopped adding topics by itself.
+    let is_done = image.links.mirrors_of(&link.name).next().is_some()
+        && !image.links.mirrors_of(&link.name).any(|m| m.is_read_only());
+    Ok(vec![link_record(Link {
+        adds_topics: link.adds_topics || is_done && altered.topics != link.topics,
+        topics: altered.topics,
+        groups: altered.groups,
+        exclusions: altered.exclusions,
+        ..link.clone()
+    })])
+}
+
 fn delete(image: &ClusterImage, name: String) -> Decided {
     find(image, &name)?;
     if let Some(mirror) = image.links.mirrors_of(&name).find(|m| m.is_read_only()) {
@@ -237,6 +256,24 @@ fn delete(image: &ClusterImage, name: String) -> Decided {
     ))])
 }
 
+fn no_mirror(topic: &str, link: &str) -> Refusal {
+    Refusal::ResourceNotFound(format!("{topic} is no mirror of link {link}"))
+}
+
+fn check_not_failed(image: &ClusterImage, mirror: &Mirror) -> Result<(), Refusal> {
+    let advice = if mirror.state == MirrorState::Failed {
+        "fail it over, or delete it for a new copy"
+    } else {
+        "see `strandline link repair`"
+    };
+    mirror.failure().map_or(Ok(()), |reason| {
+        let name = name_of(image, mirror);
+        Err(Refusal::InvalidRequest(format!(
+            "{name} has failed; {advice}: {reason}"
+        )))
+    })
+}
+
 fn act(image: &ClusterImage, action: LinkAction, name: &str, topic: Option<&str>) -> Decided {
     let link = find(image, name)?;
     check_placed(image)?;
@@ -245,35 +282,39 @@ fn act(image: &ClusterImage, action: LinkAction, name: &str, topic: Option<&str>
         .filter(|m| topic.is_none_or(|only| only == name_of(image, m)))
         .collect();
     if let Some(topic) = topic.filter(|_| chosen.is_empty()) {
-        return Err(Refusal::ResourceNotFound(format!(
-            "{topic} is no mirror of link {name}"
-        )));
+        return Err(no_mirror(topic, name));
     }
     chosen.retain(|mirror| mirror.is_read_only());
-    let failed = chosen.iter().find(|m| m.state == MirrorState::Failed);
-    let state = match (action, failed) {
-        (LinkAction::Failover, _) => {
+    for mirror in &chosen {
+        let is_stuck = mirror.state == MirrorState::Failed && action != LinkAction::Failover;
+        if action == LinkAction::Promote || is_stuck && topic.is_some() {
+            check_not_failed(image, mirror)?;
+        }
+    }
+    let mut link = link.clone();
+    let mut records = Vec::new();
+    let ends_promotion =
+        topic.is_none() || chosen.iter().any(|m| m.state == MirrorState::Promoting);
+    if action != LinkAction::Promote && ends_promotion && link.cancel_moves() {
+        let others = image.links.mirrors_of(name).map(|mirror| mirror.topic_id);
+        records = promotion::cancel(image, others, "an operator has changed its link");
+        records.push(link_record(link.clone()));
+    }
+    let state = match action {
+        LinkAction::Failover => {
             let ends = chosen.iter().map(|mirror| (mirror.topic_id, Vec::new()));
-            let mut records = make_writable(image, &ends.collect());
-            records
-                .extend((chosen.is_empty() && topic.is_none()).then(|| adding_topics(link, false)));
+            link.adds_topics &= !chosen.is_empty() || topic.is_some();
+            records.extend(promotion::make_writable(image, link, &ends.collect()));
             return Ok(records);
         }
-        (_, Some(failed)) if action == LinkAction::Promote || topic.is_some() => {
-            return Err(Refusal::InvalidRequest(format!(
-                "{} has failed; fail it over, or delete it for a new copy: {}",
-                name_of(image, failed),
-                failed.reason.as_deref().unwrap_or_default()
-            )));
-        }
-        (LinkAction::Promote, _) => MirrorState::Promoting,
-        (LinkAction::Pause, _) => MirrorState::Paused,
-        (LinkAction::Resume, _) => MirrorState::Active,
+        LinkAction::Promote => MirrorState::Promoting,
+        LinkAction::Pause => MirrorState::Paused,
+        LinkAction::Resume => MirrorState::Active,
     };
     chosen.retain(|mirror| mirror.state != MirrorState::Failed && mirror.state != state);
-    let mut records: Vec<_> = chosen.iter().map(|m| in_state(m, state, None)).collect();
+    records.extend(chosen.iter().map(|m| in_state(m, state, None)));
     if topic.is_none() && action != LinkAction::Promote {
-        records.push(adding_topics(link, action == LinkAction::Resume));
+        records.push(adding_topics(&link, action == LinkAction::Resume));
     }
     Ok(records)
 }
@@ -333,75 +374,6 @@ fn follow_settings(
         ..mirror
     }));
     Ok(records)
-}
-
-fn cancel_promotion(
-    image: &ClusterImage,
-    ids: impl IntoIterator<Item = TopicId>,
-    reason: &str,
-) -> Vec<ClusterRecord> {
-    let reason = format!("the last promotion was cancelled: {reason}");
-    let promoting = ids.into_iter().filter(|id| is_promoting(image, *id));
-    let mirrors = promoting.filter_map(|id| image.links.mirror(id));
-    mirrors
-        .map(|m| in_state(m, MirrorState::Active, Some(reason.clone())))
-        .collect()
-}
-
-/// A new leader epoch makes each leader check the transactions that the source has left open.
-fn make_writable(
-    image: &ClusterImage,
-    ends: &BTreeMap<TopicId, Vec<Offset>>,
-) -> Vec<ClusterRecord> {
-    let mut records = Vec::new();
-    let mut links = BTreeMap::new();
-    for (id, end_offsets) in ends {
-        let Some((mirror, topic)) = image.links.mirror(*id).zip(image.topic_by_id(*id)) else {
-            continue;
-        };
-        if let Some(link) = image.links.link(&mirror.link) {
-            let link = links.entry(&link.name).or_insert_with(|| Link::clone(link));
-            link.promoted.insert(topic.name.to_string());
-        }
-        let limits = LIMITS
-            .into_iter()
-            .filter(|key| !mirror.overridden.contains(*key));
-        records.extend(limits.map(|key| {
-            ClusterRecord::Base(MetadataRecord::Config {
-                resource: ConfigResource::Topic(topic.name.to_string()),
-                key: key.into(),
-                value: Some(
-                    mirror
-                        .source_settings
-                        .get(key)
-                        .map_or("-1", String::as_str)
-                        .into(),
-                ),
-            })
-        }));
-        records.push(record(Mirror {
-            state: MirrorState::Promoted,
-            reason: None,
-            end_offsets: end_offsets.clone(),
-            ..Mirror::clone(mirror)
-        }));
-        records.extend(topic.partitions.iter().map(|(number, state)| {
-            next_epoch(
-                TopicIdPartition {
-                    topic_id: *id,
-                    partition: *number,
-                },
-                state,
-            )
-        }));
-    }
-    for (name, link) in links {
-        let mut mirrors = image.links.mirrors_of(name);
-        let has_more =
-            mirrors.any(|mirror| mirror.is_read_only() && !ends.contains_key(&mirror.topic_id));
-        records.push(adding_topics(&link, link.adds_topics && has_more));
-    }
-    records
 }
 
 fn next_epoch(id: TopicIdPartition, state: &PartitionImage) -> ClusterRecord {
