@@ -266,9 +266,6 @@ pub fn run_command_line(version: &'static str) -> ExitCode {
     };
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let has_broker = arguments.command.has_broker();
-    if has_broker {
-        strandline_platform::retain_freed_buffers();
-    }
     let serves = match &arguments.command {
         Command::Dev(dev) => !dev.has_command(),
         command => matches!(command, Command::Server { .. }),

@@ -8,8 +8,8 @@
 /// Each heap keeps up to twice this, as it does after the first chunk of a remote segment.
 const BLOCK_BYTES: usize = 4 << 20;
 
-/// Raises the thresholds for the whole process. Has no effect with another allocator, or if the
-/// environment sets glibc's thresholds.
+/// Raises the thresholds for the whole process, for a program that embeds a broker. Has no effect
+/// with another allocator, as in the `strandline` binary, or if the environment sets glibc's thresholds.
 pub fn retain_freed_buffers() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(BLOCK_BYTES)));
 }

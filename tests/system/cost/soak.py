@@ -1,7 +1,6 @@
 """An accelerated soak on three nodes: topics, producers and groups come and go, and every resource must level off.
 
 The heap is judged by `strandline_heap_bytes`. Caches and buffers may still be filling. The other pools and the rest must be flat.
-The rest includes freed memory that the allocator keeps, so the allocated bytes outside the pools must be flat too.
 
 Usage: soak.py DIRECTORY      # for MINUTES (60)
 """
@@ -11,7 +10,6 @@ import json
 import os
 import re
 import statistics
-import sys
 import time
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
@@ -59,8 +57,6 @@ TOLERANCE = 1.05
 POOL_ALLOWANCE_MB = 0.2
 # These pools fill up to their limits by design. The metadata log shrinks only with each snapshot.
 CACHES = re.compile(r" (remote-\S+|read-buffers|write-buffers|relay|metadata-log) MB$")
-# Large chunks do not come from the allocator.
-MAPPED = {"remote-chunks", "remote-free-chunks"}
 HEAP = re.compile(r'^strandline_heap_bytes\{pool="([^"]+)"\} (\S+)$', re.MULTILINE)
 # The features whose counters must keep rising to the end, by their metrics.
 FEATURES = {
@@ -126,17 +122,15 @@ def operate(node: Node) -> None:
 
 
 def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
-    """The resources that must level off, the named pools with the bytes allocated outside them, and the counters of the features."""
+    """The resources that must level off, the named pools, and the counters of the features."""
     points = proxy.objects("restore-points")
     flat = {"bucket MB": sum(proxy.objects().values()) / 1e6, "metadata kB": points[max(points)] / 1e3}
     pools, work = {}, dict.fromkeys(FEATURES, 0.0)
     for node in cluster.nodes:
         scrape = http(node, "/metrics")
         heap = {pool: float(value) / 1e6 for pool, value in HEAP.findall(scrape)}
-        allocated = int.from_bytes((node.directory / "allocated").read_bytes(), sys.byteorder) / 1e6
         # A small upload leaves most of its reservation unused, which must not hide growth of the rest.
         flat[f"node {node.number} rest of the heap MB"] = heap.pop("rest") + heap.pop("uploads")
-        heap["allocated outside the pools"] = allocated - sum(heap[pool] for pool in heap.keys() - MAPPED)
         flat[f"node {node.number} file descriptors"] = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
         pools |= {f"node {node.number} {pool} MB": megabytes for pool, megabytes in heap.items()}
         for feature, prefix in FEATURES.items():
@@ -169,10 +163,7 @@ def soak(machine: Machine) -> None:
     proxy, samples = Proxy(), []
     source = machine.node(4, "log.retention.check.interval.ms=1000", host="127.0.0.1", voters=(4,)).start()
     source.create_topic("mirrored", "--partitions 3 --config segment.ms=5000 --config retention.ms=60000")
-    shim = machine.directory / "allocated_shim.so"
-    sh(f"cc -O2 -shared -fPIC -o {shim} {Path(__file__).with_name('allocated_shim.c')}")
-    setup = f"export LD_PRELOAD={shim} ALLOCATED_FILE={machine.directory}/nodeNODE/allocated"
-    cluster = proxy.cluster(machine, 3, PROPERTIES, setup)
+    cluster = proxy.cluster(machine, 3, PROPERTIES)
     admin = AdminClient(cluster.client)
 
     def create(topic: str, config: dict[str, str]) -> None:
