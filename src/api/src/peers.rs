@@ -6,7 +6,9 @@ use futures::future::BoxFuture;
 use strandline_cluster::balancing::ReportRequest;
 use strandline_coordinator_runtime::share::ShareRequest;
 use strandline_coordinator_runtime::transactions::StatusRequest;
-use strandline_link::{CopyOffsets, CopyShareOffsets, ProgressRequest, SyncRequest};
+use strandline_link::{
+    CopyOffsets, CopyShareOffsets, ProgressRequest, ReadersRequest, SyncRequest,
+};
 use strandline_remote::relay::ReadSection;
 use strandline_remote::{RecoveryRequest, StoreReportRequest};
 use strandline_replica::peer::{PeerError, PeerRequest, PeerServer, serve};
@@ -56,6 +58,7 @@ impl PeerServer for Services {
                     serve(body, |r: ProgressRequest| r.serve(&self.links)).await
                 }
                 SyncRequest::KIND => serve(body, |r: SyncRequest| r.serve(&self.links)).await,
+                ReadersRequest::KIND => serve(body, |r: ReadersRequest| r.serve(&self.links)).await,
                 CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
                 CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
                 ReadSection::KIND => {

@@ -59,6 +59,8 @@ pub mod links {
     pub use strandline_link::{
         AccessCopy, GroupStatus, LinkPlan, LinkStatus, MirrorStatus, PlannedTopic, VerifiedTopic,
     };
+    #[doc(hidden)]
+    pub use strandline_link::{Objection, PartitionRepair, PromotionPlan, VerifyProgress};
 }
 
 pub use admin::{MemberRelease, UpgradeStatus};

@@ -250,6 +250,7 @@ interface Mirror {
   lag: number | null;
   problem: string | null;
   cancellation: string | null;
+  is_throttled: boolean;
 }
 
 interface Link {
@@ -259,6 +260,7 @@ interface Link {
   seconds_left: number | null;
   problems: string[];
   promotion_obstacle: string | null;
+  objections: { name: string; message: string }[];
   mirrors: Mirror[];
   groups: { group: string; state: string }[];
 }

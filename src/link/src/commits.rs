@@ -1,7 +1,8 @@
 //! A coordinator's side of the copy of offsets. A copied offset follows the source in both
 //! directions. Any other only moves forwards, and only after a change at the source, so a commit or
-//! a reset in this cluster lasts.
+//! a reset in this cluster lasts. A group that was promoted is only compared.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use minicbor::{Decode, Encode};
@@ -10,7 +11,7 @@ use strandline_coordinator::{
 };
 use strandline_coordinator_runtime::runtime::partition_for;
 use strandline_metadata::ClusterImage;
-use strandline_metadata::link::COPIED_EPOCH;
+use strandline_metadata::link::{COPIED_EPOCH, GroupMove};
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::peer::PeerRequest;
 use strandline_types::{BrokerId, OFFSETS_TOPIC, Offset, TopicIdPartition, TopicPartition};
@@ -22,9 +23,12 @@ pub(crate) const EXACT: &str = "exact";
 pub(crate) const HAS_MEMBERS: &str = "not copied: it has members in this cluster";
 /// An unchanged copy is written again after this time, or it would expire before the source's.
 const REFRESH_MS: i64 = 3_600_000;
-const AHEAD: &str = "ahead of the source";
+pub(crate) const AHEAD: &str = "ahead of the source";
 const LEFT_OVER: &str = "has offsets that the source has deleted";
-const RESET: &str = "reset in this cluster";
+pub(crate) const RESET: &str = "reset in this cluster";
+pub(crate) const LOST: &str = "lost: it has read in this cluster, and now lacks offsets here";
+pub(crate) const LATE: &str =
+    "late: it has read a topic at the source since that topic's promotion";
 
 /// For the coordinator of a group. The response is the group's state.
 #[derive(Encode, Decode)]
@@ -38,6 +42,13 @@ pub struct CopyOffsets {
     /// The source has offsets for these partitions too, which cannot be copied now.
     #[n(3)]
     pub(crate) waiting: Vec<TopicPartition>,
+    /// As the first broker saw it before it read the offsets.
+    #[n(4)]
+    pub(crate) group_move: Option<GroupMove>,
+    /// In topics that are promoted. These are copied only with the promotion of the group.
+    #[n(5)]
+    #[cbor(default)]
+    pub(crate) of_promoted: Vec<CopiedOffset>,
 }
 
 /// As [`CopyOffsets`], for the start offsets of a share group. They only move forwards.
@@ -73,6 +84,12 @@ impl CopiedOffset {
         is_copied && own != self.offset || self.is_changed && own < self.offset
     }
 
+    /// In a promoted topic: whether the group has only another copy here, or no offset.
+    fn is_late(&self, coordinator: &GroupCoordinator, group: &str) -> bool {
+        let own = coordinator.offset(group, &self.partition);
+        own.is_none_or(|own| own.leader_epoch == COPIED_EPOCH && own.offset != self.offset)
+    }
+
     /// `None` after a promotion, which a late request must not undo.
     fn place(&self, image: &ClusterImage) -> Option<TopicIdPartition> {
         let topic_id = image.topic(&self.partition.topic)?.id;
@@ -90,11 +107,12 @@ impl CopiedOffset {
 /// Of a group with these own and copied offsets.
 fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>) -> String {
     let orders: Vec<_> = offsets
-        .map(|(own, copied)| own.cmp(&Some(copied)))
+        .map(|(own, copied)| own.map(|own| own.cmp(&copied)))
         .collect();
     match (orders.iter().min(), orders.iter().max()) {
-        (Some(lowest), _) if lowest.is_lt() => RESET,
-        (_, Some(highest)) if highest.is_gt() => AHEAD,
+        (Some(None), _) => LOST,
+        (Some(Some(Ordering::Less)), _) => RESET,
+        (_, Some(Some(Ordering::Greater))) => AHEAD,
         _ => EXACT,
     }
     .into()
@@ -124,12 +142,15 @@ impl CopyShareOffsets {
             .offsets
             .iter()
             .filter_map(|one| Some((one.place(image)?, one)));
-        let due = placed
-            .clone()
-            .filter(|(id, one)| own.get(id).is_none_or(|own| one.replaces(*own, false)));
+        let stage = self.0.stage(image);
+        let due = placed.clone().filter(|(id, one)| match own.get(id) {
+            _ if stage == Some(GroupMove::Promoted) => false,
+            Some(own) => one.replaces(*own, false),
+            None => true,
+        });
         let due: BTreeMap<_, _> = due.map(|(id, one)| (id, one.offset)).collect();
-        let after =
-            state(placed.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset)));
+        let after = placed.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset));
+        let after = state(after);
         (due, after)
     }
 
@@ -162,7 +183,9 @@ impl CopyOffsets {
         let (partition, _) = links.coordinator(&self.group).await?;
         let image = links.image();
         self.offsets.retain(|one| one.place(&image).is_some());
+        self.group_move = self.stage(&image);
         let (group, offsets) = (self.group.clone(), self.offsets.clone());
+        let of_promoted = self.of_promoted.clone();
         let link = self.link.clone();
         let named = offsets
             .iter()
@@ -212,20 +235,43 @@ impl CopyOffsets {
                     .offset(&group, &one.partition)
                     .map(|at| at.offset)
             };
-            state(offsets.iter().map(|one| (own(one), one.offset)))
+            let is_late = |one: &CopiedOffset| one.is_late(coordinator, &group);
+            match state(offsets.iter().map(|one| (own(one), one.offset))) {
+                state if state == EXACT && of_promoted.iter().any(is_late) => LATE.into(),
+                state => state,
+            }
         });
         let state = compare.await.map_err(|code| code.to_string())?;
-        Ok(if has_members && state == RESET {
+        Ok(if has_members && [RESET, LOST, LATE].contains(&&*state) {
             HAS_MEMBERS.into()
         } else {
             state
         })
     }
 
+    /// A late request must not undo the promotion of its group.
+    fn stage(&self, image: &ClusterImage) -> Option<GroupMove> {
+        let link = image.links().link(&self.link);
+        match link.and_then(|link| link.move_of(&self.group)) {
+            Some(GroupMove::Promoted) if self.group_move != Some(GroupMove::PromotingAgain) => {
+                Some(GroupMove::Promoted)
+            }
+            _ => self.group_move,
+        }
+    }
+
     fn commits(&self, coordinator: &GroupCoordinator) -> Vec<CommitPartition> {
+        if self.group_move == Some(GroupMove::Promoted) {
+            return Vec::new();
+        }
+        let is_promoting = self.group_move.is_some_and(GroupMove::is_promoting);
+        let late = self.of_promoted.iter();
+        let late = late.filter(|one| is_promoting && one.is_late(coordinator, &self.group));
         let due = self.offsets.iter().filter(|one| {
             let own = coordinator.offset(&self.group, &one.partition);
-            own.is_none_or(|own| {
+            // The source's offset is an old one, unless the group has gone back there.
+            let fills = self.group_move != Some(GroupMove::ReadsHere) || one.is_changed;
+            own.map_or(fills, |own| {
                 let is_copied = own.leader_epoch == COPIED_EPOCH;
                 let is_old = now_ms().saturating_sub(own.commit_timestamp_ms) > REFRESH_MS;
                 is_copied && is_old || one.replaces(own.offset, is_copied)
@@ -242,6 +288,6 @@ impl CopyOffsets {
                 expire_timestamp_ms: None,
             },
         };
-        due.map(commit).collect()
+        due.chain(late).map(commit).collect()
     }
 }

@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strandline_client::Channel;
 use strandline_metadata::link::Link;
 use strandline_node::limits::throttle::Throttle;
 use strandline_types::TopicIdPartition;
 use tokio::task::JoinSet;
 
 use crate::Links;
-use crate::round::Round;
+use crate::round::{Connection, Round};
 use crate::slot::Slot;
 use crate::source::{Source, SourceMetadata};
 
@@ -28,6 +27,7 @@ enum Event {
     Prepared(Box<Slot>),
     Metadata(Vec<String>, Result<(Arc<Source>, SourceMetadata), String>),
     Fetched(Box<Round>),
+    GapsDecided(Vec<Slot>),
 }
 
 pub(crate) struct Fetcher {
@@ -38,8 +38,12 @@ pub(crate) struct Fetcher {
     response_bytes: usize,
     /// `None` while a task has the slot.
     slots: BTreeMap<TopicIdPartition, Option<Slot>>,
-    channels: HashMap<i32, Channel>,
+    connections: HashMap<i32, Connection>,
     busy_brokers: BTreeSet<i32>,
+    /// The brokers whose quota is reached, each since when and for how long.
+    muted_brokers: HashMap<i32, (Instant, Duration)>,
+    /// One task at a time decides about gaps, so no round waits for it.
+    is_deciding: bool,
     preparations: usize,
     /// `None` while a request is in flight.
     metadata_at: Option<Instant>,
@@ -55,8 +59,10 @@ impl Fetcher {
             throttle: Arc::default(),
             response_bytes: MAX_RESPONSE_BYTES,
             slots: BTreeMap::new(),
-            channels: HashMap::new(),
+            connections: HashMap::new(),
             busy_brokers: BTreeSet::new(),
+            muted_brokers: HashMap::new(),
+            is_deciding: false,
             preparations: 0,
             metadata_at: Some(Instant::now()),
             tasks: JoinSet::new(),
@@ -91,9 +97,8 @@ impl Fetcher {
             let replicas = topic
                 .into_iter()
                 .flat_map(|topic| self.links.partitions.of_topic(&topic.name));
-            for partition in
-                replicas.filter(|one| one.is_leader() && one.topic_id == mirror.topic_id)
-            {
+            let led = replicas.filter(|one| one.is_leader() && one.topic_id == mirror.topic_id);
+            for partition in led.filter(|one| mirror.copies_partition(one.id().partition)) {
                 let is_current = |slot: &Slot| {
                     (slot.partition.key(), slot.leader_epoch)
                         == (partition.key(), partition.leader_epoch())
@@ -110,7 +115,7 @@ impl Fetcher {
         self.slots
             .extend(before.into_iter().filter(|(_, slot)| slot.is_none()));
         if self.slots.is_empty() {
-            self.channels.clear();
+            self.connections.clear();
         }
         let mut all = self.links.progress.lock();
         let progress = all.entry(self.link.name.clone()).or_default();
@@ -155,11 +160,16 @@ impl Fetcher {
 
     fn dispatch(&mut self) {
         let mut rounds = BTreeMap::<i32, Vec<Slot>>::new();
+        let mut gaps = Vec::new();
+        self.muted_brokers
+            .retain(|_, (since, pause)| since.elapsed() < *pause);
         for place in self.slots.values_mut() {
             let Some(slot) = place.as_mut().filter(|slot| slot.is_due()) else {
                 continue;
             };
-            if slot.copier.is_none() {
+            if slot.gap.is_some() {
+                gaps.extend(place.take_if(|_| !self.is_deciding));
+            } else if slot.copier.is_none() {
                 if let Some(slot) = place.take_if(|_| self.preparations < CONCURRENT_PREPARATIONS) {
                     self.preparations += 1;
                     let links = self.links.clone();
@@ -170,6 +180,7 @@ impl Fetcher {
             } else if let Some(leader) = slot.source
                 && self.source.is_some()
                 && !self.busy_brokers.contains(&leader.broker)
+                && !self.muted_brokers.contains_key(&leader.broker)
             {
                 match self.links.obstacle(&slot.partition) {
                     Some(obstacle) => slot.defer(obstacle.into(), TICK),
@@ -179,6 +190,14 @@ impl Fetcher {
                         .extend(place.take()),
                 }
             }
+        }
+        if !gaps.is_empty() {
+            self.is_deciding = true;
+            let (links, link) = (self.links.clone(), self.link.clone());
+            self.tasks.spawn(async move {
+                links.decide_gaps(&link.name, &mut gaps).await;
+                Event::GapsDecided(gaps)
+            });
         }
         let Some(source) = &self.source else {
             return;
@@ -191,7 +210,8 @@ impl Fetcher {
                 throttle: self.throttle.clone(),
                 max_bytes: self.response_bytes,
                 broker,
-                channel: self.channels.remove(&broker),
+                connection: self.connections.remove(&broker),
+                muted: Duration::ZERO,
                 slots,
             };
             self.tasks
@@ -208,9 +228,15 @@ impl Fetcher {
             }
             Event::Fetched(round) => {
                 self.busy_brokers.remove(&round.broker);
-                self.channels
-                    .extend(round.channel.map(|channel| (round.broker, channel)));
+                self.muted_brokers
+                    .insert(round.broker, (Instant::now(), round.muted));
+                self.connections
+                    .extend(round.connection.map(|open| (round.broker, open)));
                 round.slots
+            }
+            Event::GapsDecided(slots) => {
+                self.is_deciding = false;
+                slots
             }
         };
         let mut all = self.links.progress.lock();
@@ -221,7 +247,7 @@ impl Fetcher {
             let copies = slot
                 .partition
                 .mirror()
-                .is_some_and(|mirror| mirror.state.copies());
+                .is_some_and(|mirror| mirror.copies_partition(id.partition));
             if copies
                 && slot.partition.is_leader()
                 && slot.partition.leader_epoch() == slot.leader_epoch

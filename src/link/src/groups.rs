@@ -1,37 +1,39 @@
-//! Reads the offsets of the source's groups, and sends them to their coordinators. An offset never
-//! passes the mirror's high watermark.
+//! Sends the offsets of the source's groups to their coordinators. An offset never passes the
+//! mirror's high watermark.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use kafka_protocol::messages as m;
-use strandline_client::{ClientError, check, committed};
+use strandline_client::{ClientError, check};
 use strandline_metadata::config::group_def;
 use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation};
-use strandline_metadata::link::{Link, MirrorState};
+use strandline_metadata::link::{GroupMove, Link, LinkCommand, Mirror, MirrorState};
 use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::{Offset, TopicPartition};
-use strandline_wire::share::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestedOffsets,
-};
 use strandline_wire::{ErrorCode, text};
 
 use crate::Links;
-use crate::commits::{CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS};
-use crate::operations::compile;
-use crate::source::{REQUEST_TIMEOUT, Source, describe};
-use crate::status::{GroupStatus, Progress, SyncReport};
+use crate::commits::{
+    AHEAD, CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS, LATE, LOST, RESET,
+};
+use crate::readiness::topics_outside;
+use crate::report::SyncReport;
+use crate::selection::Selection;
+use crate::source::{REQUEST_TIMEOUT, Source, SourceMetadata, describe};
+use crate::status::{GroupStatus, Progress};
+use crate::survey::{CONCURRENT_GROUPS, ListedGroup, SourceGroup, SourceGroups};
+use crate::sync::SourceEnds;
 
 /// The first version of OffsetFetch that tells of open transactions.
 const STABLE_OFFSETS: i16 = 7;
-const CONCURRENT_GROUPS: usize = 16;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const ACTIVE: &str = "followed: it has members at the source, or still commits there";
 /// A consumer that assigns its partitions itself is no member. Five seconds are the default between its commits.
 const QUIET: Duration = Duration::from_secs(5);
 const BEHIND: &str = "behind the source until the mirror has caught up";
+const MOVED: &str = "moved";
 
 /// A group at its last look.
 #[derive(Clone, Default)]
@@ -44,15 +46,22 @@ struct Seen {
     is_share_group: bool,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct SourceGroup {
-    may_have_members: bool,
-    is_share_group: bool,
-}
-
 #[derive(Default)]
 pub(crate) struct GroupCopier {
     seen: HashMap<String, Seen>,
+}
+
+/// One pass over all groups.
+pub(crate) struct GroupPass<'a> {
+    pub links: &'a Links,
+    /// From before the groups were read.
+    pub image: &'a ClusterImage,
+    pub link: &'a Link,
+    pub source: &'a Source,
+    pub selection: &'a Selection,
+    pub metadata: &'a SourceMetadata,
+    pub ends: &'a SourceEnds,
+    pub progress: &'a Progress,
 }
 
 struct GroupCopy {
@@ -62,87 +71,52 @@ struct GroupCopy {
     obstacle: Option<String>,
 }
 
-pub(crate) async fn list_groups(
-    link: &Link,
-    source: &Source,
-) -> Result<BTreeMap<String, SourceGroup>, String> {
-    let pattern = compile(&link.groups).map_err(|error| error.to_string())?;
-    let request = m::ListGroupsRequest::default();
-    let brokers = source.cluster.nodes().into_keys();
-    let mut groups = BTreeMap::new();
-    for response in
-        join_all(brokers.map(|broker| source.cluster.call_broker(broker, &request))).await
-    {
-        let response = response.map_err(describe)?;
-        check("ListGroups", response.error_code, None).map_err(describe)?;
-        for group in response
-            .groups
-            .iter()
-            .filter(|group| pattern.is_match(&group.group_id))
-        {
-            let listed = SourceGroup {
-                may_have_members: &*group.group_state != "Empty",
-                is_share_group: &*group.protocol_type == "share",
-            };
-            groups.insert(group.group_id.to_string(), listed);
-        }
-    }
-    Ok(groups)
-}
-
 impl GroupCopier {
-    /// Returns the reason why a promotion must wait for a group.
+    /// Returns the groups, and the reason why a promotion must wait for one.
     pub async fn copy(
         &mut self,
-        links: &Links,
-        link: &Link,
-        source: &Source,
-        progress: &Progress,
+        pass: &GroupPass<'_>,
         report: &mut SyncReport,
-    ) -> Option<String> {
-        if !links
-            .image()
-            .links()
-            .mirrors_of(&link.name)
-            .any(|mirror| mirror.state.copies())
-        {
-            return None;
+    ) -> (Result<SourceGroups, String>, Option<String>) {
+        let mut mirrors = pass.image.links().mirrors_of(&pass.link.name);
+        let is_moving = pass.link.moves().any(|(_, state)| state.is_promoting());
+        if !is_moving && !mirrors.any(|mirror| mirror.is_read_only()) {
+            return (Ok(SourceGroups::new()), None);
         }
-        let mut groups = match list_groups(link, source).await {
-            Ok(groups) => groups,
-            Err(problem) => {
-                let problem = format!("committed offsets are not copied: {problem}");
+        let mut listed = match pass.source.list_groups(pass.selection).await {
+            Ok(listed) => listed,
+            Err(error) => {
+                let reason = describe(error);
+                let problem = format!("committed offsets are not copied: {reason}");
                 report.problems.push(problem.clone());
                 report.needs_new_client = true;
-                return Some(problem);
+                return (Err(reason), Some(problem));
             }
         };
         // A listing lacks the groups of a coordinator that is down. Their offsets tell whether they are gone.
+        self.seen
+            .retain(|group, _| pass.selection.takes_group(group));
         for (group, seen) in &self.seen {
-            let unlisted = SourceGroup {
+            listed.entry(group.clone()).or_insert(ListedGroup {
                 may_have_members: false,
                 is_share_group: seen.is_share_group,
-            };
-            groups.entry(group.clone()).or_insert(unlisted);
+            });
         }
+        let mut unstable = pass.unstable_groups(listed.iter()).await;
+        let groups = pass.source.read_groups(listed).await;
         let seen = &self.seen;
-        let copies = groups.into_iter().map(|(group, listed)| async move {
-            let copy = copy_group(
-                links,
-                link,
-                source,
-                progress,
-                (&group, listed),
-                seen.get(&group),
-            )
-            .await;
-            (group, copy)
+        let copies = groups.iter().map(|(name, group)| {
+            let unstable = unstable.remove(name);
+            async move {
+                let copy = match unstable {
+                    Some(problem) => Err(problem),
+                    None => pass.copy_group(name, group, seen.get(name)).await,
+                };
+                (name.clone(), copy)
+            }
         });
-        let copies: Vec<_> = copies.collect();
-        let copies: Vec<_> = stream::iter(copies)
-            .buffered(CONCURRENT_GROUPS)
-            .collect()
-            .await;
+        let copies = stream::iter(copies.collect::<Vec<_>>());
+        let copies: Vec<_> = copies.buffered(CONCURRENT_GROUPS).collect().await;
         let mut obstacle = None;
         for (group, copy) in copies {
             let state = match copy {
@@ -166,220 +140,221 @@ impl GroupCopier {
                     format!("not copied: {problem}")
                 }
             };
+            if state == LOST {
+                report.problems.push(format!(
+                    "group {group} has read in this cluster, and has lost offsets here; reset them, or get the source's with `link promote --group`"
+                ));
+            }
             report.groups.push(GroupStatus { group, state });
         }
-        obstacle
+        pass.note_readers(&report.groups).await;
+        (Ok(groups), obstacle)
     }
 }
 
-/// `None` if the group has no offset in a mirror.
-async fn copy_group(
-    links: &Links,
-    link: &Link,
-    source: &Source,
-    progress: &Progress,
-    (group, listed): (&str, SourceGroup),
-    before: Option<&Seen>,
-) -> Result<Option<GroupCopy>, String> {
-    let image = links.image();
-    if !listed.is_share_group
-        && image
-            .links()
-            .mirrors_of(&link.name)
-            .any(|mirror| mirror.state == MirrorState::Promoting)
-    {
-        check_stable(&image, source, group)
-            .await
-            .map_err(describe)?;
+impl GroupPass<'_> {
+    fn mirror(&self, topic: &str) -> Option<&Mirror> {
+        let mirror = self.image.links().mirror(self.image.topic(topic)?.id)?;
+        (mirror.link == self.link.name).then_some(mirror)
     }
-    let found = read_offsets(source, group, listed)
-        .await
-        .map_err(describe)?;
-    let mut seen = before.cloned().unwrap_or_default();
-    seen.is_share_group = listed.is_share_group;
-    seen.offsets = found
-        .iter()
-        .map(|(partition, at, _)| (partition.clone(), *at))
-        .collect();
-    if before.is_some_and(|before| before.offsets != seen.offsets) {
-        seen.changed = Some(Instant::now());
+
+    fn is_promoting(&self, group: &str) -> bool {
+        self.link
+            .move_of(group)
+            .is_some_and(GroupMove::is_promoting)
     }
-    let is_active = listed.may_have_members || seen.changed.is_some_and(|at| at.elapsed() < QUIET);
-    let mut copied = Vec::new();
-    let mut waiting = Vec::new();
-    let mut offsets = Vec::new();
-    let mut is_behind = false;
-    let mut is_promoted = false;
-    let mut obstacle = None;
-    for (partition, at, metadata) in found {
-        let mirror = image
-            .topic(&partition.topic)
-            .and_then(|topic| image.links().mirror(topic.id));
-        let Some(mirror) =
-            mirror.filter(|mirror| mirror.link == link.name && mirror.is_read_only())
-        else {
-            continue;
+
+    /// If the commit fails, the next pass finds the same groups.
+    async fn note_readers(&self, groups: &[GroupStatus]) {
+        let is_new =
+            |one: &&GroupStatus| one.state == AHEAD && self.link.move_of(&one.group).is_none();
+        let readers = groups.iter().filter(is_new).map(|one| one.group.clone());
+        let readers: BTreeSet<_> = readers.collect();
+        if !readers.is_empty() {
+            let note = LinkCommand::NoteReaders(self.link.name.clone(), readers);
+            drop(self.links.commit(note).await);
+        }
+    }
+
+    /// `None` if the group has no offset that is still to be copied.
+    async fn copy_group(
+        &self,
+        name: &str,
+        group: &SourceGroup,
+        before: Option<&Seen>,
+    ) -> Result<Option<GroupCopy>, String> {
+        let found = group.offsets.as_ref().map_err(ToString::to_string)?;
+        let mut seen = before.cloned().unwrap_or_default();
+        seen.is_share_group = group.listed.is_share_group;
+        let offsets = found
+            .iter()
+            .map(|(partition, at, _)| (partition.clone(), *at));
+        seen.offsets = offsets.collect();
+        if before.is_some_and(|before| before.offsets != seen.offsets) {
+            seen.changed = Some(Instant::now());
+        }
+        let is_active =
+            group.listed.may_have_members || seen.changed.is_some_and(|at| at.elapsed() < QUIET);
+        let mut request = CopyOffsets {
+            group: name.to_owned(),
+            offsets: Vec::new(),
+            link: self.link.name.clone(),
+            waiting: Vec::new(),
+            group_move: self.link.move_of(name),
+            of_promoted: Vec::new(),
         };
-        let own = progress.get(&partition).filter(|_| mirror.state.copies());
-        is_promoted |= mirror.state == MirrorState::Promoting;
-        let Some((end, source_end)) = own.map(|own| (own.high_watermark, own.source_end)) else {
-            is_behind = true;
-            waiting.push(partition);
-            continue;
-        };
-        is_behind |= at > end && source_end != Some(end);
-        if is_active && at < end && mirror.state == MirrorState::Promoting {
+        let mut copied = Vec::new();
+        let mut is_behind = false;
+        let mut reads_promoting = false;
+        let mut obstacle = None;
+        for (partition, at, metadata) in found {
+            let Some(mirror) = self.mirror(&partition.topic) else {
+                continue;
+            };
+            let up_to = |end: Offset| CopiedOffset {
+                is_changed: request.group_move == Some(GroupMove::PromotingAgain)
+                    || seen.copied.get(partition).is_some_and(|last| last != at),
+                partition: partition.clone(),
+                offset: end.min(*at),
+                metadata: metadata.clone(),
+            };
+            if !mirror.is_read_only() {
+                let end = mirror.end_offsets.get(partition.partition as usize);
+                request.of_promoted.extend(end.copied().map(up_to));
+                continue;
+            }
+            reads_promoting |= mirror.state == MirrorState::Promoting;
+            let own = self.progress.get(partition);
+            let Some(own) = own.filter(|_| mirror.copies_partition(partition.partition)) else {
+                is_behind = true;
+                request.waiting.push(partition.clone());
+                continue;
+            };
+            let end = own.high_watermark;
+            // Only an end that was read after an offset proves that the source lacks that offset too.
+            let was_known = before.is_some_and(|before| before.offsets.get(partition) == Some(at));
+            is_behind |= *at > end && !(was_known && self.ends.get(partition) == Some(&end));
+            if is_active && *at < end && mirror.state == MirrorState::Promoting {
+                obstacle = Some(format!(
+                    "group {name} still consumes {partition} at the source"
+                ));
+            }
+            copied.push((partition.clone(), *at));
+            request.offsets.push(up_to(end));
+        }
+        if request.offsets.is_empty() && request.waiting.is_empty() && !self.is_promoting(name) {
+            return Ok(None);
+        }
+        let state = self.send(request, group.listed).await?;
+        if state != HAS_MEMBERS && state != LOST {
+            seen.copied.extend(copied);
+        }
+        if (reads_promoting || self.is_promoting(name)) && state == HAS_MEMBERS {
             obstacle = Some(format!(
-                "group {group} still consumes {partition} at the source"
+                "group {name} has other offsets at the source; stop its members in this cluster to get them"
             ));
+        } else if self.is_promoting(name) && is_active {
+            obstacle = Some(format!(
+                "group {name} still has members at the source, or has just committed there"
+            ));
+        } else if self.is_promoting(name) && (is_behind || state == LATE) {
+            obstacle = Some(format!("group {name} is {BEHIND}"));
         }
-        let offset = at.min(end);
-        let last = seen.copied.get(&partition);
-        copied.push((partition.clone(), at));
-        offsets.push(CopiedOffset {
-            is_changed: last.is_some_and(|last| *last != at),
-            partition,
-            offset,
-            metadata,
-        });
-    }
-    if offsets.is_empty() && waiting.is_empty() {
-        return Ok(None);
-    }
-    let request = CopyOffsets {
-        group: group.to_owned(),
-        offsets,
-        link: link.name.clone(),
-        waiting,
-    };
-    let (_, coordinator) = links.coordinator(group).await?;
-    let peers = &links.connections;
-    let state = if listed.is_share_group {
-        copy_share_settings(links, source, group).await?;
-        peers
-            .request(coordinator, &CopyShareOffsets(request), COMMIT_TIMEOUT)
-            .await
-    } else {
-        peers.request(coordinator, &request, COMMIT_TIMEOUT).await
-    };
-    let state = state.map_err(|error| error.to_string())?;
-    if is_promoted && state == HAS_MEMBERS {
-        obstacle = Some(format!(
-            "group {group} has other offsets at the source; stop its members in this cluster to get them"
-        ));
-    }
-    if state != HAS_MEMBERS {
-        seen.copied.extend(copied);
-    }
-    Ok(Some(GroupCopy {
-        seen,
-        state: match &*state {
-            EXACT if is_behind => BEHIND.into(),
-            // The group was listed before its offsets were read, so an empty one has no later commit.
-            EXACT if is_active => ACTIVE.into(),
+        let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
+        let state = match (&*state, topics_outside(self.image, self.metadata, group)) {
+            (LOST, _) => state,
+            _ if has_moved && is_active => format!("{MOVED}, but it is active at the source again"),
+            (RESET, _) if has_moved => format!("{MOVED}, with lower offsets than at the source"),
+            _ if has_moved => MOVED.into(),
+            (EXACT, _) if is_behind => BEHIND.into(),
+            (EXACT, _) if is_active => ACTIVE.into(),
+            (EXACT, Some(outside)) => format!("partial: it also reads {outside}"),
             _ => state,
-        },
-        obstacle,
-    }))
-}
+        };
+        Ok(Some(GroupCopy {
+            state,
+            seen,
+            obstacle,
+        }))
+    }
 
-/// Fails while an open transaction has an offset of the group in a mirror that is being promoted.
-async fn check_stable(
-    image: &ClusterImage,
-    source: &Source,
-    group: &str,
-) -> Result<(), ClientError> {
-    let channel = source
-        .cluster
-        .broker(source.cluster.coordinator(group).await?)
-        .await?;
-    let version = channel
-        .version_of::<m::OffsetFetchRequest>()?
-        .min(STABLE_OFFSETS);
-    let request = m::OffsetFetchRequest::default()
-        .with_group_id(m::GroupId(text(group)))
-        .with_topics(None)
-        .with_require_stable(version == STABLE_OFFSETS);
-    let response = channel
-        .call_version(&request, version, REQUEST_TIMEOUT)
-        .await?;
-    if response.error_code != ErrorCode::GroupIdNotFound.code() {
-        check(group, response.error_code, None)?;
+    /// Returns the group's state at its coordinator.
+    async fn send(&self, request: CopyOffsets, listed: ListedGroup) -> Result<String, String> {
+        let (_, coordinator) = self.links.coordinator(&request.group).await?;
+        let peers = &self.links.connections;
+        let state = if listed.is_share_group {
+            self.copy_share_settings(&request.group).await?;
+            let request = CopyShareOffsets(request);
+            peers.request(coordinator, &request, COMMIT_TIMEOUT).await
+        } else {
+            peers.request(coordinator, &request, COMMIT_TIMEOUT).await
+        };
+        state.map_err(|error| error.to_string())
     }
-    let promoting = response.topics.iter().filter(|topic| {
-        let mirror = image
-            .topic(&topic.name)
-            .and_then(|topic| image.links().mirror(topic.id));
-        mirror.is_some_and(|mirror| mirror.state == MirrorState::Promoting)
-    });
-    let mut partitions = promoting.flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|one| check("an open transaction", one.error_code, None))
-}
 
-/// A value that is set in this cluster stays.
-async fn copy_share_settings(links: &Links, source: &Source, group: &str) -> Result<(), String> {
-    let (resource, image) = (ConfigResource::Group(group.into()), links.image());
-    let settings = source.share_settings(group).await?.into_iter();
-    let due = settings.filter(|(key, value)| {
-        !image.configs(&resource).contains_key(key)
-            && group_def(key).is_some_and(|def| def.default.as_ref() != Some(value))
-    });
-    let set = |(key, value)| ConfigChange {
-        key,
-        operation: ConfigOperation::Set,
-        value: Some(value),
-    };
-    let changes: Vec<_> = due.map(set).collect();
-    if !changes.is_empty() {
-        let command = Command::AlterConfigs { resource, changes };
-        links
-            .node
-            .submit(command, false)
-            .await
-            .map_err(|error| error.to_string())?;
+    /// The groups that an open transaction may still move in a promotion, each with the reason.
+    async fn unstable_groups(
+        &self,
+        groups: impl Iterator<Item = (&String, &ListedGroup)>,
+    ) -> HashMap<String, String> {
+        let mut mirrors = self.image.links().mirrors_of(&self.link.name);
+        let has_topics = mirrors.any(|mirror| mirror.state == MirrorState::Promoting);
+        let due = groups
+            .filter(|(name, one)| !one.is_share_group && (has_topics || self.is_promoting(name)));
+        let checks = due.map(|(name, _)| async move {
+            let error = self.check_stable(name).await.err()?;
+            Some((name.clone(), describe(error)))
+        });
+        let checks = stream::iter(checks.collect::<Vec<_>>());
+        let found: Vec<_> = checks.buffer_unordered(CONCURRENT_GROUPS).collect().await;
+        found.into_iter().flatten().collect()
     }
-    Ok(())
-}
 
-/// With their metadata strings. A share group has its start offsets.
-async fn read_offsets(
-    source: &Source,
-    group: &str,
-    listed: SourceGroup,
-) -> Result<Vec<(TopicPartition, Offset, String)>, ClientError> {
-    if !listed.is_share_group {
-        let found = committed(&source.cluster, group, None).await?.into_iter();
-        return Ok(found
-            .map(|((topic, number), at)| {
-                (TopicPartition::new(topic, number), at.offset, at.metadata)
-            })
-            .collect());
-    }
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![RequestedOffsets {
-            group_id: group.into(),
-            topics: None,
-        }],
-    };
-    let code = |response: &DescribeShareGroupOffsetsResponse| {
-        response.groups.first().map_or(0, |one| one.error_code)
-    };
-    let response = source
-        .cluster
-        .call_coordinator(group, &request, code)
-        .await?;
-    if code(&response) != ErrorCode::GroupIdNotFound.code() {
-        check(group, code(&response), None)?;
-    }
-    let mut offsets = Vec::new();
-    for topic in response.groups.iter().flat_map(|one| &one.topics) {
-        for one in &topic.partitions {
-            check(&topic.name, one.error_code, None)?;
-            let partition = TopicPartition::new(topic.name.as_str(), one.partition);
-            offsets.extend(
-                (one.start_offset >= 0).then(|| (partition, one.start_offset, String::new())),
-            );
+    /// Fails while an open transaction has an offset of the group, if the group or that topic is
+    /// being promoted.
+    async fn check_stable(&self, group: &str) -> Result<(), ClientError> {
+        let cluster = &self.source.cluster;
+        let channel = cluster.broker(cluster.coordinator(group).await?).await?;
+        let version = channel
+            .version_of::<m::OffsetFetchRequest>()?
+            .min(STABLE_OFFSETS);
+        let request = m::OffsetFetchRequest::default()
+            .with_group_id(m::GroupId(text(group)))
+            .with_topics(None)
+            .with_require_stable(version == STABLE_OFFSETS);
+        let response = channel
+            .call_version(&request, version, REQUEST_TIMEOUT)
+            .await?;
+        if response.error_code != ErrorCode::GroupIdNotFound.code() {
+            check(group, response.error_code, None)?;
         }
+        let switching = response.topics.iter().filter(|topic| {
+            let state = self.mirror(&topic.name).map(|mirror| mirror.state);
+            self.is_promoting(group) || state == Some(MirrorState::Promoting)
+        });
+        let mut partitions = switching.flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|one| check("an open transaction", one.error_code, None))
     }
-    Ok(offsets)
+
+    /// A value that is set in this cluster stays.
+    async fn copy_share_settings(&self, group: &str) -> Result<(), String> {
+        let (resource, image) = (ConfigResource::Group(group.into()), self.links.image());
+        let settings = self.source.share_settings(group).await?.into_iter();
+        let due = settings.filter(|(key, value)| {
+            !image.configs(&resource).contains_key(key)
+                && group_def(key).is_some_and(|def| def.default.as_ref() != Some(value))
+        });
+        let set = |(key, value)| ConfigChange {
+            key,
+            operation: ConfigOperation::Set,
+            value: Some(value),
+        };
+        let changes: Vec<_> = due.map(set).collect();
+        if !changes.is_empty() {
+            let command = Command::AlterConfigs { resource, changes };
+            let submitted = self.links.node.submit(command, false).await;
+            submitted.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
 }

@@ -5,24 +5,36 @@
 //! | module | job |
 //! |---|---|
 //! | `copier` | decides which batches continue a mirror; pure |
-//! | `fetcher`, `round`, `slot` | copy the partitions that this broker leads |
-//! | `sync`, `groups`, `commits`, `promotion` | the first broker follows topics, settings and committed offsets |
+//! | `fetcher`, `round`, `session`, `slot`, `gaps` | copy the partitions that this broker leads |
+//! | `selection`, `durability` | decide which names are copied, and how a mirror is replicated; pure |
+//! | `readiness` | the objections to a promotion; pure |
+//! | `sync`, `report`, `groups`, `commits`, `promotion` | the first broker follows topics, settings and committed offsets |
 //! | `comparison` | decides whether a mirror has the records of its source; pure |
-//! | `source` | the client of the other cluster |
-//! | `operations`, `status`, `verify`, `access` | the commands of an operator |
+//! | `source`, `survey` | the client of the other cluster |
+//! | `operations`, `status`, `verify`, `switchover`, `repair`, `access` | the commands of an operator |
 
 mod access;
 mod commits;
 mod comparison;
 mod copier;
+mod divergence;
+mod durability;
 mod fetcher;
+mod gaps;
 mod groups;
 mod operations;
 mod promotion;
+mod readiness;
+mod repair;
+mod report;
 mod round;
+mod selection;
+mod session;
 mod slot;
 mod source;
 mod status;
+mod survey;
+mod switchover;
 mod sync;
 mod verify;
 
@@ -32,7 +44,8 @@ use std::sync::atomic::AtomicU64;
 
 use strandline_cluster::membership::TopicCreator;
 use strandline_coordinator_runtime::groups::Groups;
-use strandline_metadata::link::{Link, LinkAction, LinkCommand};
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION, check_level};
+use strandline_metadata::link::{Link, LinkAction, LinkCommand, PartitionFault};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use strandline_node::Node;
 use strandline_quorum::SubmitError;
@@ -41,22 +54,32 @@ use strandline_replica::BrokerConnections;
 use strandline_replica::partition::PartitionManager;
 use strandline_types::sync::Mutex;
 use strandline_types::{TopicId, TopicIdPartition};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
 pub use access::AccessCopy;
 pub use commits::{CopyOffsets, CopyShareOffsets};
 pub use operations::{LinkPlan, PlannedTopic};
+pub use report::SyncRequest;
 pub use source::check_sources;
-pub use status::{
-    GroupStatus, LinkMetrics, LinkStatus, MirrorStatus, ProgressRequest, SyncRequest,
-};
+pub use status::{GroupStatus, LinkMetrics, LinkStatus, MirrorStatus, ProgressRequest};
 pub use verify::{LocalFetch, VerifiedTopic};
+#[doc(hidden)]
+pub use {
+    gaps::ReadersRequest,
+    operations::LinkChange,
+    readiness::Objection,
+    repair::{PartitionRepair, RepairRequest},
+    switchover::{PromotionPlan, PromotionRequest},
+    verify::{VerifyProgress, VerifyRequest},
+};
 
 use self::fetcher::Fetcher;
-use self::slot::CopyProgress;
-use self::status::SyncReport;
+use self::report::Reports;
+use self::slot::{CopyProgress, Slot};
 use self::sync::{Synchroniser, caught_up_ms, mirrors};
+use self::verify::Verifications;
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -69,6 +92,13 @@ pub enum LinkError {
     Source(String),
     #[error(transparent)]
     Commit(#[from] SubmitError),
+    #[error("{0} is no mirror of link {1}")]
+    #[doc(hidden)]
+    NoMirror(String, String),
+    /// Another broker does not respond.
+    #[error("{0}")]
+    #[doc(hidden)]
+    Unavailable(String),
 }
 
 pub struct Links {
@@ -81,7 +111,8 @@ pub struct Links {
     /// Of the partitions that this broker copies, by link.
     progress: Mutex<HashMap<String, HashMap<TopicIdPartition, CopyProgress>>>,
     /// Only the first broker has these.
-    reports: Mutex<BTreeMap<String, SyncReport>>,
+    reports: watch::Sender<Reports>,
+    verifications: Verifications,
     copied_bytes: AtomicU64,
 }
 
@@ -106,7 +137,8 @@ impl Links {
             topics,
             tier,
             progress: Mutex::default(),
-            reports: Mutex::default(),
+            reports: watch::Sender::default(),
+            verifications: Verifications::default(),
             copied_bytes: AtomicU64::new(0),
         }
     }
@@ -124,7 +156,7 @@ impl Links {
                 if !exists {
                     task.abort();
                     self.progress.lock().remove(name);
-                    self.reports.lock().remove(name);
+                    self.reports.send_modify(|all| all.forget(name));
                 }
                 exists
             });
@@ -148,6 +180,7 @@ impl Links {
     }
 
     pub async fn commit(&self, command: LinkCommand) -> Result<(), LinkError> {
+        self.check_level(&command)?;
         let notes = match &command {
             LinkCommand::Act(LinkAction::Pause, link, topic) => {
                 self.caught_up_notes(link, topic.as_deref()).await
@@ -179,6 +212,16 @@ impl Links {
         notes.collect()
     }
 
+    /// A controller of an earlier release would not know the command, or would drop its new fields.
+    fn check_level(&self, command: &LinkCommand) -> Result<(), LinkError> {
+        let checked = check_level(&self.image(), [command.level()].into_iter());
+        Ok(checked.map_err(SubmitError::Refused)?)
+    }
+
+    fn has_level_5(&self) -> bool {
+        self.image().feature_level(STRANDLINE_VERSION) >= LEVEL_5
+    }
+
     fn image(&self) -> Arc<ClusterImage> {
         self.node.quorum.image()
     }
@@ -186,6 +229,23 @@ impl Links {
     fn link(&self, name: &str) -> Result<Arc<Link>, LinkError> {
         let link = self.image().links().link(name).cloned();
         link.ok_or_else(|| LinkError::NotFound(name.to_owned()))
+    }
+
+    /// As [`Self::fail`]. Below level 5, the whole mirror fails.
+    async fn fail_partition(&self, slot: &Slot, fault: PartitionFault) {
+        let (id, name) = (slot.partition.id(), &slot.partition.topic_partition);
+        let reason = format!("partition {}: {}", id.partition, fault.reason);
+        if !self.has_level_5() {
+            return self.fail(id.topic_id, &name.topic, reason).await;
+        }
+        let command = LinkCommand::FailPartition(id, slot.leader_epoch, fault);
+        if self.commit(command).await.is_ok() {
+            tracing::error!(
+                topic = &*name.topic,
+                reason,
+                "a mirror has failed, and keeps its records"
+            );
+        }
     }
 
     /// If the commit fails, the next check finds the same fault.

@@ -1,13 +1,12 @@
-//! Plans and creates a link. The plan tries the controller's own decisions on a copy of the metadata.
+//! Plans, creates and alters a link. The plan tries the controller's own decisions on a copy of the metadata.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures::future::join_all;
 use kafka_protocol::messages as m;
-use regex::Regex;
 use serde::{Deserialize, Serialize};
-use strandline_coordinator::pattern;
 use strandline_metadata::ClusterImage;
+use strandline_metadata::config::BrokerConfig;
 use strandline_metadata::controller::{NewTopic, decide_command};
 use strandline_metadata::link::{Link, LinkCommand, Mirror};
 use strandline_node::runtime::clock::now_ms;
@@ -17,12 +16,23 @@ use strandline_types::{TopicId, TopicPartition};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use uuid::Uuid;
 
-use crate::groups::list_groups;
-use crate::source::{Source, SourceMetadata, SourceTopic, TopicSettings};
-use crate::sync::SourceEnds;
+use crate::durability;
+use crate::readiness::{Objection, Readiness};
+use crate::selection::Selection;
+use crate::source::{Source, SourceTopic, TopicSettings, describe};
+use crate::sync::{SourceEnds, mirrors};
 use crate::{LinkError, Links, controller_command};
 
-const MAX_PATTERN_BYTES: usize = 8 << 10;
+/// Each text is a regular expression. `None` changes nothing.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct LinkChange {
+    pub topics: Option<String>,
+    pub excluded_topics: Option<String>,
+    pub groups: Option<String>,
+    pub excluded_groups: Option<String>,
+    pub is_dry_run: bool,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -32,6 +42,10 @@ pub struct LinkPlan {
     /// The matching groups that the link's user may describe.
     pub groups: Vec<String>,
     pub warnings: Vec<String>,
+    /// To a promotion of the whole link, once it has copied everything.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub objections: Vec<Objection>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,38 +60,11 @@ pub struct PlannedTopic {
     pub problem: Option<String>,
 }
 
-pub(crate) fn compile(text: &str) -> Result<Regex, LinkError> {
-    if text.len() > MAX_PATTERN_BYTES {
-        return Err(LinkError::Invalid(format!(
-            "a pattern has at most {MAX_PATTERN_BYTES} bytes"
-        )));
-    }
-    let wrong = |error| {
-        format!(
-            "{text} is no regular expression: {}",
-            pattern::reason(&error)
-        )
-    };
-    pattern::compile(text).map_err(|error| LinkError::Invalid(wrong(error)))
-}
-
-/// The topics of a broker's own state begin with two underscores.
-pub(crate) fn matching_topics<'a>(
-    link: &Link,
-    metadata: &'a SourceMetadata,
-) -> Result<Vec<&'a str>, LinkError> {
-    let pattern = compile(&link.topics)?;
-    let names = metadata.topics.keys().map(String::as_str);
-    Ok(names
-        .filter(|name| !name.starts_with("__") && pattern.is_match(name))
-        .collect())
-}
-
 pub(crate) fn add_mirror(
     image: &ClusterImage,
+    config: &BrokerConfig,
     link: &Link,
-    name: &str,
-    source: &SourceTopic,
+    (name, source): (&str, &SourceTopic),
     settings: TopicSettings,
     ends: &SourceEnds,
 ) -> Result<LinkCommand, String> {
@@ -88,12 +75,13 @@ pub(crate) fn add_mirror(
         name: name.to_owned(),
         id: TopicId(Uuid::new_v4()),
         partitions: source.partitions.len() as i32,
-        replication_factor: link.replication_factor,
+        replication_factor: durability::replication_factor(image, config, link, source),
         assignments: BTreeMap::new(),
         configs: BTreeMap::new(),
     };
     let mut mirror = Mirror::new(topic.id, link, source.id);
-    mirror.source_settings = settings;
+    let replicas = topic.replication_factor.max(1) as usize;
+    mirror.source_settings = durability::adapted(settings, &BTreeMap::new(), replicas, config);
     mirror.caught_up_ms = now_ms();
     for number in 0..topic.partitions {
         let end = ends.get(&TopicPartition::new(name, number));
@@ -107,43 +95,109 @@ impl Links {
     pub async fn create(&self, mut link: Link) -> Result<LinkPlan, LinkError> {
         let plan = self.plan(link.clone()).await?;
         link.source_cluster_id.clone_from(&plan.source_cluster_id);
-        self.commit(LinkCommand::Create(link)).await?;
+        self.commit(LinkCommand::Create(self.with_new_rules(link)))
+            .await?;
         Ok(plan)
     }
 
     /// Changes nothing on either side.
-    pub async fn plan(&self, mut link: Link) -> Result<LinkPlan, LinkError> {
-        compile(&link.topics).and(compile(&link.groups))?;
+    pub async fn plan(&self, link: Link) -> Result<LinkPlan, LinkError> {
+        self.plan_of(self.with_new_rules(link), LinkCommand::Create)
+            .await
+    }
+
+    /// Changes the patterns and the exclusions. Mirrors that no longer match are still copied.
+    #[doc(hidden)]
+    pub async fn alter(&self, name: &str, change: &LinkChange) -> Result<LinkPlan, LinkError> {
+        let mut link = Link::clone(&*self.link(name)?);
+        let exclusions = link.exclusions.get_or_insert_default();
+        exclusions.only_internal_topics |= change.topics.is_some();
+        for (text, new) in [
+            (&mut link.topics, &change.topics),
+            (&mut link.groups, &change.groups),
+            (&mut exclusions.topics, &change.excluded_topics),
+            (&mut exclusions.groups, &change.excluded_groups),
+        ] {
+            *text = new.clone().unwrap_or_else(|| text.clone());
+        }
+        let plan = self.plan_of(link.clone(), LinkCommand::Alter).await?;
+        if !change.is_dry_run {
+            self.commit(LinkCommand::Alter(link)).await?;
+        }
+        Ok(plan)
+    }
+
+    fn with_new_rules(&self, mut link: Link) -> Link {
+        if self.has_level_5() {
+            link.exclusions.get_or_insert_default().only_internal_topics = true;
+        }
+        link
+    }
+
+    /// Applies the controller's decision about a command to a copy of the metadata.
+    pub(crate) fn try_on(
+        &self,
+        image: &mut ClusterImage,
+        command: LinkCommand,
+    ) -> Result<(), LinkError> {
+        self.check_level(&command)?;
+        let context = self.node.controller_context();
+        let decision = decide_command(image, &context, controller_command(command));
+        for record in decision.map_err(SubmitError::Refused)?.records {
+            image.apply_record(record);
+        }
+        Ok(())
+    }
+
+    async fn plan_of(
+        &self,
+        mut link: Link,
+        command: fn(Link) -> LinkCommand,
+    ) -> Result<LinkPlan, LinkError> {
+        let selection = Selection::of(&link)?;
         let source = Source::open(&self.node, &link)
             .await
             .map_err(LinkError::Invalid)?;
         let metadata = source.metadata(None).await.map_err(LinkError::Source)?;
         link.source_cluster_id.clone_from(&metadata.cluster_id);
-        let context = self.node.controller_context();
         let mut image = ClusterImage::clone(&self.image());
-        let created = decide_command(
-            &image,
-            &context,
-            controller_command(LinkCommand::Create(link.clone())),
-        );
-        for record in created.map_err(SubmitError::Refused)?.records {
-            image.apply_record(record);
-        }
-        let names = matching_topics(&link, &metadata)?;
+        let name = link.name.clone();
+        self.try_on(&mut image, command(link))?;
+        let link = image.links().link(&name).cloned();
+        let link = link.ok_or(LinkError::NotFound(name))?;
+        let names = metadata.topics.keys().map(String::as_str);
+        let is_taken = |name: &&str| selection.takes_topic(name) && !link.promoted.contains(*name);
+        let names: Vec<_> = names.filter(is_taken).collect();
         let mut all_settings = source.settings(&names).await.map_err(LinkError::Source)?;
-        let (starts, ends, sizes, unreadable, groups) = tokio::join!(
+        let (starts, ends, sizes, unreadable, groups, hidden) = tokio::join!(
             source.topic_offsets(&metadata, &names, EARLIEST),
             source.topic_offsets(&metadata, &names, LATEST),
             sizes(&source),
             unreadable_topics(&source),
-            list_groups(&link, &source),
+            source.groups(&selection),
+            source.hidden(),
         );
         let unreadable = unreadable.map_err(LinkError::Source)?;
-        let topics = names.iter().map(|name| {
-            let numbers = metadata
-                .topic(name)
-                .into_iter()
-                .flat_map(|topic| topic.partitions.keys());
+        let hidden = hidden.map_err(|error| LinkError::Source(describe(error)))?;
+        let known = mirrors(&image, &link.name).into_iter();
+        let known = known.filter(|(mirror, _)| mirror.is_read_only());
+        let known: BTreeSet<_> = known.map(|(_, topic)| topic.name.to_string()).collect();
+        let config = self.node.config();
+        let mut topics = Vec::new();
+        for name in &names {
+            let checked = metadata.topic(name).and_then(|topic| {
+                if unreadable.iter().any(|other| other == name) {
+                    return Err("the link's user lacks the ACL Read at the source".into());
+                } else if known.contains(*name) {
+                    return Ok(());
+                }
+                let settings = all_settings.remove(*name).transpose()?.unwrap_or_default();
+                let command = add_mirror(&image, &config, &link, (name, topic), settings, &ends)?;
+                self.try_on(&mut image, command)
+                    .map_err(|error| error.to_string())
+            });
+            let numbers = metadata.topic(name).into_iter();
+            let numbers = numbers.flat_map(|topic| topic.partitions.keys());
             let partitions: Vec<_> = numbers
                 .map(|number| TopicPartition::new(*name, *number))
                 .collect();
@@ -152,16 +206,7 @@ impl Links {
                     Some(sum.saturating_add(of(partition)?))
                 })
             };
-            let checked = metadata.topic(name).and_then(|topic| {
-                if unreadable.iter().any(|other| other == name) {
-                    return Err("the link's user lacks the ACL Read at the source".into());
-                }
-                let settings = all_settings.remove(*name).transpose()?.unwrap_or_default();
-                let command =
-                    controller_command(add_mirror(&image, &link, name, topic, settings, &ends)?);
-                decide_command(&image, &context, command).map_err(|refusal| refusal.to_string())
-            });
-            PlannedTopic {
+            topics.push(PlannedTopic {
                 topic: (*name).to_owned(),
                 partitions: partitions.len(),
                 offsets: sum(&|partition| {
@@ -169,25 +214,38 @@ impl Links {
                 }),
                 bytes: sum(&|partition| sizes.get(partition).copied()),
                 problem: checked.err(),
-            }
-        });
+            });
+            // The placement of a topic takes longer with each one before it.
+            tokio::task::yield_now().await;
+        }
+        let rejected = topics.iter();
+        let rejected = rejected.filter_map(|one| Some((one.topic.clone(), one.problem.clone()?)));
+        let readiness = Readiness {
+            image: &image,
+            link: &link,
+            selection: &selection,
+            metadata: &metadata,
+            rejected: &rejected.collect(),
+        };
+        let objections = readiness.objections(&groups, hidden, None);
         let mut warnings = Vec::new();
         if names.is_empty() {
             warnings.push(
                 "no topic that the link's user may describe matches the whole pattern".into(),
             );
         }
-        warnings.extend(
-            groups
-                .as_ref()
-                .err()
-                .map(|problem| format!("the groups cannot be listed: {problem}")),
-        );
+        let unlisted = groups.as_ref().err();
+        warnings.extend(unlisted.map(|problem| format!("the groups cannot be listed: {problem}")));
+        let dropped = known.iter().filter(|name| !selection.takes_topic(name));
+        warnings.extend(dropped.map(|name| {
+            format!("{name} no longer matches, but stays a mirror until it is promoted or deleted")
+        }));
         Ok(LinkPlan {
             source_cluster_id: metadata.cluster_id.clone(),
-            topics: topics.collect(),
+            topics,
             groups: groups.unwrap_or_default().into_keys().collect(),
             warnings,
+            objections,
         })
     }
 }

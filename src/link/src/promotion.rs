@@ -1,11 +1,11 @@
-//! Decides when the mirrors that are being promoted become writable, all in one commit. Pure.
+//! Decides when the mirrors and groups that are being promoted switch, all in one commit. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use strandline_metadata::TopicImage;
-use strandline_metadata::link::{LinkCommand, Mirror};
+use strandline_metadata::link::{Link, LinkCommand, Mirror};
 use strandline_types::TopicPartition;
 
 use crate::status::Progress;
@@ -21,6 +21,7 @@ pub(crate) struct Promotion {
     /// The source's end offsets, and since when all of them are known.
     seen: SourceEnds,
     since: Option<Instant>,
+    groups: BTreeSet<String>,
 }
 
 impl Promotion {
@@ -28,6 +29,7 @@ impl Promotion {
     /// would otherwise happen in some later pause of its producers. `read` is the time in which `ends` were read.
     pub fn decide(
         &mut self,
+        link: &Link,
         mirrors: &[(&Mirror, &TopicImage)],
         ends: &SourceEnds,
         progress: &Progress,
@@ -37,7 +39,9 @@ impl Promotion {
         let before = std::mem::take(self);
         let mut end_offsets = BTreeMap::<_, Vec<_>>::new();
         let mut obstacle = None;
-        let mut is_known = true;
+        let groups = link.moves().filter(|(_, state)| state.is_promoting());
+        self.groups = groups.map(|(group, _)| group.clone()).collect();
+        let mut is_known = self.groups.is_subset(&before.groups);
         for (_, topic) in mirrors {
             if let Some(next) = missing_partition(topic, ends) {
                 obstacle = Some(format!("the mirror lacks {next}"));
@@ -68,16 +72,26 @@ impl Promotion {
             .since
             .insert(before.since.filter(|_| is_known).unwrap_or(read.end));
         match obstacle.or(group_obstacle) {
-            _ if mirrors.is_empty() => Ok(None),
+            _ if mirrors.is_empty() && self.groups.is_empty() => Ok(None),
             Some(obstacle) => Err(obstacle),
             None if read.end.duration_since(read.start) > LONGEST_READ => {
                 Err("the source is slow to tell its end offsets".into())
             }
             None if read.start.saturating_duration_since(since) < QUIET => Err(format!(
-                "the source must get no records for {} s",
+                "the source must get no {} for {} s",
+                if mirrors.is_empty() {
+                    "commits"
+                } else {
+                    "records"
+                },
                 QUIET.as_secs()
             )),
-            None => Ok(Some(LinkCommand::FinishPromotion(end_offsets))),
+            None if self.groups.is_empty() => Ok(Some(LinkCommand::FinishPromotion(end_offsets))),
+            None => Ok(Some(LinkCommand::FinishTogether(
+                link.name.clone(),
+                end_offsets,
+                self.groups.clone(),
+            ))),
         }
     }
 }
@@ -103,7 +117,6 @@ fn lagging(name: &TopicPartition, source_end: i64, progress: &Progress) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use strandline_metadata::link::Link;
     use strandline_metadata::{ClusterImage, MetadataRecord};
     use strandline_types::TopicId;
 
@@ -125,7 +138,14 @@ mod tests {
         let is_promoted = [(0, 4), (8, 8), (9, 15), (15, 15)].map(|(start, end)| {
             let read = began + Duration::from_secs(start)..began + Duration::from_secs(end);
             promotion
-                .decide(&mirrors, &SourceEnds::new(), &Progress::new(), None, read)
+                .decide(
+                    &Link::default(),
+                    &mirrors,
+                    &SourceEnds::new(),
+                    &Progress::new(),
+                    None,
+                    read,
+                )
                 .is_ok()
         });
         assert_eq!(is_promoted, [false, false, false, true]);

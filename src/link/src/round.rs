@@ -8,28 +8,31 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use strandline_client::{Channel, check};
-use strandline_metadata::link::Mirror;
+use strandline_metadata::link::{FaultKind, Mirror, PartitionFault, SkippedOffsets};
 use strandline_node::limits::throttle::Throttle;
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{Offset, TopicPartition};
+use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
-use strandline_wire::{ErrorCode, text};
 use uuid::Uuid;
 
 use crate::Links;
 use crate::copier::{Copier, Fault, Rules};
 use crate::fetcher::RETRY;
+use crate::session::{Position, Session};
 use crate::slot::{MIN_LAG_LIMIT_MS, Slot, history_end, lag_limit_ms, lag_limit_of};
 use crate::source::{REQUEST_TIMEOUT, Source, SourceLeader, describe};
 
 /// The first version that names topics by id.
 const BY_ID: i16 = 13;
 const MAX_WAIT_MS: i32 = 300;
-const PARTITION_BYTES: usize = 4 << 20;
-/// A fetch names all its partitions, so a round with few bytes lasts this long for each of them.
+/// The longest pause that a source can ask for.
+pub(crate) const MAX_THROTTLE: Duration = Duration::from_secs(300);
+/// A client at its quota is throttled only now and then, so the status says so for this much longer.
+const THROTTLE_SHOWN_MS: i64 = 15_000;
+/// A round visits all its partitions, so a round with few bytes lasts this long for each of them.
 const TIME_PER_PARTITION: Duration = Duration::from_micros(100);
 const SMALL_RESPONSE_BYTES: usize = 1 << 20;
 /// Longer waits for followers would delay the other partitions.
@@ -43,12 +46,17 @@ pub(crate) struct Round {
     pub throttle: Arc<Throttle>,
     pub max_bytes: usize,
     pub broker: i32,
-    pub channel: Option<Channel>,
+    pub connection: Option<Connection>,
+    /// The source reads no request for this time after its response.
+    pub muted: Duration,
     pub slots: Vec<Slot>,
 }
 
-/// A topic as a response names it, and a partition.
-type Place = (Uuid, String, i32);
+/// A fetch session ends with its connection.
+pub(crate) struct Connection {
+    channel: Channel,
+    session: Session,
+}
 
 impl Round {
     pub async fn run(mut self) -> Self {
@@ -57,10 +65,10 @@ impl Round {
         }
         let began = Instant::now();
         let asked_ms = now_ms();
-        let mut responses = match self.fetch().await {
-            Ok(responses) => responses,
+        let (mut responses, is_partial) = match self.fetch().await {
+            Ok(fetched) => fetched,
             Err(problem) => {
-                self.channel = None;
+                self.connection = None;
                 self.slots
                     .iter_mut()
                     .for_each(|slot| slot.lose_leader(problem.clone(), RETRY));
@@ -70,6 +78,13 @@ impl Round {
         let size = |data: &PartitionData| data.records.as_ref().map_or(0, bytes::Bytes::len);
         let bytes: usize = responses.iter().flatten().map(size).sum();
         self.throttle.spend(bytes);
+        if !self.muted.is_zero() {
+            let until_ms =
+                now_ms().saturating_add(self.muted.as_millis() as i64 + THROTTLE_SHOWN_MS);
+            for slot in &mut self.slots {
+                slot.progress.throttled_until_ms = until_ms;
+            }
+        }
         let bounds = self.bounds_of_rejected(&responses).await;
         let links = &*self.links;
         let source = &*self.source;
@@ -77,6 +92,7 @@ impl Round {
             .slots
             .iter_mut()
             .zip(&mut responses)
+            .filter(|(_, data)| data.is_some() || !is_partial)
             .map(|(slot, data)| {
                 let bounds = bounds.get(&slot.partition.topic_partition).cloned();
                 step(links, source, slot, data.take(), bounds, asked_ms)
@@ -89,20 +105,23 @@ impl Round {
         self
     }
 
-    /// One response for each slot.
-    async fn fetch(&mut self) -> Result<Vec<Option<PartitionData>>, String> {
-        let channel = if let Some(open) = self.channel.clone().filter(|open| !open.is_closed()) {
+    /// One response for each slot. Also returns whether the source has a reason to leave some out.
+    async fn fetch(&mut self) -> Result<(Vec<Option<PartitionData>>, bool), String> {
+        let open = self.connection.take();
+        let connection = if let Some(open) = open.filter(|open| !open.channel.is_closed()) {
             open
         } else {
             self.slots
                 .iter_mut()
                 .flat_map(|slot| &mut slot.copier)
                 .for_each(Copier::doubt);
-            self.channel
-                .insert(self.source.connect(self.broker).await?)
-                .clone()
+            Connection {
+                channel: self.source.connect(self.broker).await?,
+                session: Session::default(),
+            }
         };
-        // Kafka fills a response in the order of its request.
+        let Connection { channel, session } = self.connection.insert(connection);
+        // Kafka fills a response in the order of its request, and then rotates its session.
         self.slots.sort_by_key(|slot| slot.served);
         let id_of = |slot: &Slot| {
             slot.partition
@@ -112,69 +131,36 @@ impl Round {
         let has_ids = self.slots.iter().all(|slot| !id_of(slot).is_nil());
         let version = channel.version_of::<m::FetchRequest>().map_err(describe)?;
         let version = version.min(if has_ids { BY_ID } else { BY_ID - 1 });
-        let mut places: Vec<Place> = Vec::new();
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        for slot in &self.slots {
+        let wanted = self.slots.iter().map(|slot| {
             let TopicPartition { topic, partition } = &slot.partition.topic_partition;
-            let (id, name) = if version == BY_ID {
-                (id_of(slot), "")
+            let place = if version == BY_ID {
+                (id_of(slot), String::new(), *partition)
             } else {
-                (Uuid::nil(), &**topic)
+                (Uuid::nil(), topic.to_string(), *partition)
             };
-            let wanted = FetchPartition::default()
-                .with_partition(*partition)
-                .with_current_leader_epoch(slot.source.map_or(-1, |leader| leader.epoch))
-                .with_fetch_offset(slot.copier.as_ref().map_or(0, Copier::fetch_offset))
-                .with_partition_max_bytes(PARTITION_BYTES as i32);
-            match topics
-                .last_mut()
-                .filter(|last| (last.topic_id, last.topic.as_str()) == (id, name))
-            {
-                Some(last) => last.partitions.push(wanted),
-                None => topics.push(
-                    FetchTopic::default()
-                        .with_topic_id(id)
-                        .with_topic(m::TopicName(text(name)))
-                        .with_partitions(vec![wanted]),
-                ),
-            }
-            places.push((id, name.to_owned(), *partition));
-        }
-        let request = m::FetchRequest::default()
+            let position = Position {
+                offset: slot.copier.as_ref().map_or(0, Copier::fetch_offset),
+                leader_epoch: slot.source.map_or(-1, |leader| leader.epoch),
+            };
+            (place, position)
+        });
+        let wanted: Vec<_> = wanted.collect();
+        let request = session
+            .request(version, &wanted)
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_min_bytes(1)
-            .with_max_bytes(self.max_bytes as i32)
-            .with_topics(topics);
+            .with_max_bytes(self.max_bytes as i32);
         let response = channel
             .call_version(&request, version, REQUEST_TIMEOUT)
             .await
             .map_err(describe)?;
-        check("the source", response.error_code, None).map_err(describe)?;
-        // The source mutes the connection for this time.
         let throttled = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
-        if !throttled.is_zero() {
-            tokio::time::sleep(throttled.min(REQUEST_TIMEOUT)).await;
+        self.muted = throttled.min(MAX_THROTTLE);
+        if session.is_lost(response.error_code) {
+            return Ok((vec![None; wanted.len()], true));
         }
-        let mut found = HashMap::new();
-        for topic in response.responses {
-            let place = |data: &PartitionData| {
-                (
-                    topic.topic_id,
-                    topic.topic.to_string(),
-                    data.partition_index,
-                )
-            };
-            found.extend(
-                topic
-                    .partitions
-                    .into_iter()
-                    .map(|data| (place(&data), data)),
-            );
-        }
-        Ok(places
-            .iter()
-            .map(|place| found.remove_entry(place).map(|(_, data)| data))
-            .collect())
+        check("the source", response.error_code, None).map_err(describe)?;
+        Ok((session.partitions(response, &wanted), !throttled.is_zero()))
     }
 
     /// The source's offsets in the partitions whose fetch offset is out of range.
@@ -224,24 +210,31 @@ async fn step(
     let Err(fault) = result else {
         return slot.out_of_range_since = None;
     };
-    let is_final = match fault {
-        Fault::Unusable(..) => false,
+    let mut reason = fault.to_string();
+    let kind = match fault {
+        Fault::Lost(gap) => {
+            slot.gap = Some(SkippedOffsets {
+                start_offset: gap.start,
+                end_offset: gap.end,
+            });
+            return;
+        }
+        Fault::Unusable(..) => None,
         Fault::Truncated(..) => {
-            slot.out_of_range_since
-                .get_or_insert_with(Instant::now)
-                .elapsed()
-                >= TRUNCATION_CONFIRMED_AFTER
+            let since = slot.out_of_range_since.get_or_insert_with(Instant::now);
+            (since.elapsed() >= TRUNCATION_CONFIRMED_AFTER).then_some(FaultKind::Diverged)
         }
-        Fault::Differs(_) | Fault::Lost(_) | Fault::Outdated(_) => true,
-    };
-    slot.lose_leader(fault.to_string(), RETRY);
-    if is_final {
-        let name = &slot.partition.topic_partition;
-        let mut reason = format!("partition {}: {fault}", name.partition);
-        if matches!(fault, Fault::Outdated(_)) {
+        Fault::Differs(_) => Some(FaultKind::Diverged),
+        Fault::Outdated(_) => {
             reason += &known_lag(mirror.caught_up_ms, slot.progress.caught_up_ms, asked_ms);
+            Some(FaultKind::Compacted)
         }
-        links.fail(mirror.topic_id, &name.topic, reason).await;
+    };
+    slot.lose_leader(reason.clone(), RETRY);
+    if let Some(kind) = kind {
+        links
+            .fail_partition(slot, PartitionFault { kind, reason })
+            .await;
     }
 }
 
@@ -301,14 +294,22 @@ async fn copy(
         }
         known => known,
     };
-    let lag_ms = asked_ms.saturating_sub(mirror.caught_up_ms.max(slot.progress.caught_up_ms));
+    let known = mirror.partition(slot.partition.topic_partition.partition);
+    let accepted_ms = known.map_or(0, |known| known.compaction_accepted_ms);
+    let caught_up_ms = mirror.caught_up_ms.max(slot.progress.caught_up_ms);
+    let lag_ms = asked_ms.saturating_sub(caught_up_ms.max(accepted_ms));
     let is_history = copier.end_offset() < history_end(mirror, &slot.partition);
-    let least_ms = if is_history { MIN_LAG_LIMIT_MS } else { 0 };
+    let least_ms = if is_history || accepted_ms > caught_up_ms {
+        MIN_LAG_LIMIT_MS
+    } else {
+        0
+    };
     let rules = Rules {
         leader_epoch: slot.leader_epoch,
         producer_mask: mirror.producer_mask,
         is_compacted: config.cleanup_policy.compact || lag_limit_ms.is_some(),
         is_outdated: lag_limit_ms.is_some_and(|limit| lag_ms > limit.max(least_ms)),
+        now_ms: asked_ms,
     };
     let end_offset = copier.end_offset();
     let batches = copier.accept(&records, data.high_watermark, rules)?;
@@ -326,7 +327,7 @@ async fn copy(
     }
     let view = slot.partition.view();
     let mut log_start_offset = copier.first_offset();
-    if data.log_start_offset > view.log_start_offset && follows_retention(links, mirror) {
+    if data.log_start_offset > view.log_start_offset && links.follows_retention(mirror) {
         log_start_offset = data.log_start_offset;
     }
     if batches.is_empty() && log_start_offset.min(view.high_watermark) <= view.log_start_offset {
@@ -362,11 +363,4 @@ async fn current_lag_limit_ms(source: &Source, topic: &str) -> Result<Option<i64
     Ok(lag_limit_of(
         &settings.ok_or("the source lacks its settings")??,
     ))
-}
-
-/// A mirror with its own retention keeps the records that the source deletes.
-fn follows_retention(links: &Links, mirror: &Mirror) -> bool {
-    let keys = ["cleanup.policy", "retention.ms", "retention.bytes"];
-    keys.iter().all(|key| !mirror.overridden.contains(*key))
-        && !links.image().recovery().pauses_retention()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strandline_metadata::link::Mirror;
+use strandline_metadata::link::{Mirror, SkippedOffsets};
 use strandline_node::config::reserve_bytes;
 use strandline_replica::partition::{AppendReply, Partition};
 use strandline_types::{LeaderEpoch, Offset, TimestampMs};
@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use crate::Links;
 use crate::copier::{Copier, Tail, is_placeholder};
+use crate::report::shortened_line;
 use crate::source::{SourceLeader, TopicSettings};
-use crate::status::shortened_line;
 
 /// Beside the reserve of a log directory.
 const MIN_FREE_BYTES: u64 = 32 << 20;
@@ -29,6 +29,8 @@ pub(crate) struct CopyProgress {
     pub source_end: Option<Offset>,
     pub caught_up_ms: TimestampMs,
     pub problem: Option<String>,
+    /// The source's quota counts as reached until this time.
+    pub throttled_until_ms: TimestampMs,
 }
 
 pub(crate) struct Slot {
@@ -39,6 +41,8 @@ pub(crate) struct Slot {
     /// Of the last append.
     pub commit: Option<oneshot::Receiver<AppendReply>>,
     pub out_of_range_since: Option<Instant>,
+    /// Waits for a decision (`gaps.rs`).
+    pub gap: Option<SkippedOffsets>,
     /// The last response with records. The longest wait is served first.
     pub served: Instant,
     pub progress: CopyProgress,
@@ -80,6 +84,7 @@ impl Slot {
             source: None,
             commit: None,
             out_of_range_since: None,
+            gap: None,
             served: Instant::now(),
             progress: CopyProgress::default(),
             deferred: None,

@@ -18,6 +18,8 @@ use strandline_security::ClientSecurity;
 use strandline_types::{Offset, TopicId, TopicPartition};
 use strandline_wire::text;
 
+use crate::durability::{MIN_ISR, SEGMENT_BYTES};
+
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The link's own loops repeat a request after this time.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,7 +28,10 @@ const GROUP_RESOURCE: i8 = 32;
 const TOPICS_IN_A_REQUEST: usize = 500;
 
 /// Their effective values are copied, because this cluster's defaults could delete history.
-const COPIED_SETTINGS: [&str; 13] = [
+/// `durability.rs` adapts the first two.
+const COPIED_SETTINGS: [&str; 15] = [
+    MIN_ISR,
+    SEGMENT_BYTES,
     "cleanup.policy",
     "compression.type",
     "delete.retention.ms",
@@ -60,6 +65,8 @@ pub(crate) struct SourceMetadata {
 
 pub(crate) struct SourceTopic {
     pub id: TopicId,
+    /// Of the partition that has the fewest, because a reassignment adds some.
+    pub replicas: usize,
     pub partitions: BTreeMap<i32, Option<SourceLeader>>,
 }
 
@@ -217,7 +224,9 @@ impl Source {
                     Some(leader).filter(|leader| leader.broker >= 0),
                 )
             });
+            let replicas = topic.partitions.iter().map(|one| one.replica_nodes.len());
             let found = check("the source", topic.error_code, None).map(|()| SourceTopic {
+                replicas: replicas.min().unwrap_or(0),
                 id: TopicId(topic.topic_id),
                 partitions: partitions.collect(),
             });

@@ -9,17 +9,17 @@ use futures::future::join_all;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use strandline_metadata::TopicImage;
-use strandline_metadata::link::{Link, Mirror, MirrorState};
+use strandline_metadata::link::{GroupMove, Link, Mirror, MirrorState};
 use strandline_replica::peer::PeerRequest;
-use strandline_types::{Offset, TimestampMs, TopicId, TopicPartition};
+use strandline_types::{Offset, TimestampMs, TopicPartition};
 
+use crate::readiness::Objection;
+use crate::report::{FRESH_TIMEOUT, SyncReport, SyncRequest};
 use crate::sync::{mirrors, partitions_of};
 use crate::{LinkError, Links};
+use strandline_node::runtime::clock::now_ms;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
-const MAX_PROBLEM_BYTES: usize = 64 << 10;
-const MAX_LINE_BYTES: usize = 2 << 10;
-const MAX_GROUP_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -34,6 +34,21 @@ pub struct LinkStatus {
     pub promotion_obstacle: Option<String>,
     pub mirrors: Vec<MirrorStatus>,
     pub groups: Vec<GroupStatus>,
+    /// To a promotion of the whole link.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub objections: Vec<Objection>,
+    /// The groups that a pending promotion switches.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub promoting_groups: Vec<String>,
+    #[serde(default)]
+    #[doc(hidden)]
+    pub promoted_groups: Vec<String>,
+    /// A regular expression, as `topics` is. Empty if nothing is excluded.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub excluded_topics: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,6 +67,14 @@ pub struct MirrorStatus {
     pub problem: Option<String>,
     /// The reason why the last promotion was cancelled.
     pub cancellation: Option<String>,
+    /// The source has deleted these before they were copied.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub skipped_offsets: i64,
+    /// By a quota of the source.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub is_throttled: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, Encode, Decode)]
@@ -72,6 +95,9 @@ pub struct LinkMetrics {
     pub problems: usize,
     /// By link and topic.
     pub lags: BTreeMap<(String, String), i64>,
+    /// By link and topic. Only the first broker has these.
+    #[doc(hidden)]
+    pub skipped_offsets: BTreeMap<(String, String), i64>,
 }
 
 #[derive(Encode, Decode)]
@@ -89,119 +115,57 @@ pub struct PartitionProgress {
     pub(crate) caught_up_ms: TimestampMs,
     #[n(5)]
     pub(crate) problem: Option<String>,
+    #[n(6)]
+    #[cbor(default)]
+    pub(crate) is_throttled: bool,
 }
 
 /// Lacks the partitions whose leader has not responded.
 pub(crate) type Progress = HashMap<TopicPartition, PartitionProgress>;
 
-#[derive(Clone, Default, Encode, Decode)]
-pub struct SyncReport {
-    #[n(0)]
-    pub(crate) problems: Vec<String>,
-    #[n(1)]
-    pub(crate) source_ends: BTreeMap<TopicId, Vec<Option<Offset>>>,
-    #[n(2)]
-    pub(crate) groups: Vec<GroupStatus>,
-    #[n(3)]
-    pub(crate) seconds_left: Option<u64>,
-    #[n(4)]
-    pub(crate) promotion_obstacle: Option<String>,
-    #[n(5)]
-    pub(crate) needs_new_client: bool,
-}
-
-/// The source decides how long its errors and names are.
-pub(crate) fn shortened_line(mut line: String) -> String {
-    if line.len() > MAX_LINE_BYTES {
-        line.truncate(line.floor_char_boundary(MAX_LINE_BYTES));
-        line.push('…');
-    }
-    line
-}
-
-impl SyncReport {
-    /// Notes that the source cannot be read. Returns the reported problem if it is new.
-    pub(crate) fn interrupt(&mut self, reason: &str) -> Option<&str> {
-        let problem = shortened_line(format!(
-            "the source cannot be read, so the lag may be out of date: {reason}"
-        ));
-        let is_new = self.problems.first() != Some(&problem);
-        self.problems = vec![problem];
-        self.seconds_left = None;
-        self.groups.clear();
-        self.problems.first().map(String::as_str).filter(|_| is_new)
-    }
-
-    /// The source decides how many topics and groups there are, and how long their names are.
-    pub(crate) fn shortened(mut self) -> Self {
-        fn keep<T>(list: &mut Vec<T>, mut room: usize, bytes: impl Fn(&T) -> usize) -> usize {
-            let count = list.len();
-            list.retain(|one| {
-                room = room.saturating_sub(bytes(one) + size_of::<T>());
-                room > 0
-            });
-            count - list.len()
-        }
-        self.promotion_obstacle = self.promotion_obstacle.map(shortened_line);
-        let problems = keep(&mut self.problems, MAX_PROBLEM_BYTES, String::len);
-        let groups = keep(&mut self.groups, MAX_GROUP_BYTES, |one| {
-            one.group.len() + one.state.len()
-        });
-        for (count, kind) in [(problems, "problem(s)"), (groups, "group(s)")] {
-            self.problems
-                .extend((count > 0).then(|| format!("{count} more {kind} are not shown")));
-        }
-        self
-    }
-}
-
 /// For the partitions of a link that the broker leads.
 #[derive(Encode, Decode)]
-pub struct ProgressRequest(#[n(0)] String);
+pub struct ProgressRequest(
+    #[n(0)] String,
+    /// Only this topic is needed.
+    #[n(1)]
+    Option<String>,
+);
 
 impl PeerRequest for ProgressRequest {
     const KIND: u16 = 6;
     type Response = Vec<(TopicPartition, PartitionProgress)>;
 }
 
-/// For the first broker's last report about a link.
-#[derive(Encode, Decode)]
-pub struct SyncRequest(#[n(0)] String);
-
-impl PeerRequest for SyncRequest {
-    const KIND: u16 = 7;
-    type Response = Option<SyncReport>;
-}
-
 impl ProgressRequest {
     pub async fn serve(self, links: &Links) -> Result<<Self as PeerRequest>::Response, Infallible> {
-        Ok(links.own_progress(&self.0))
-    }
-}
-
-impl SyncRequest {
-    pub async fn serve(self, links: &Links) -> Result<Option<SyncReport>, Infallible> {
-        Ok(links.reports.lock().get(&self.0).cloned())
+        Ok(links.own_progress(&self.0, self.1.as_deref()))
     }
 }
 
 impl Links {
-    fn own_progress(&self, link: &str) -> Vec<(TopicPartition, PartitionProgress)> {
+    fn own_progress(
+        &self,
+        link: &str,
+        only: Option<&str>,
+    ) -> Vec<(TopicPartition, PartitionProgress)> {
         let image = self.image();
-        let copied = self.progress.lock().get(link).cloned().unwrap_or_default();
+        let copied = |id| Some(self.progress.lock().get(link)?.get(&id)?.clone());
         let topics = mirrors(&image, link).into_iter();
+        let topics = topics.filter(|(_, topic)| only.is_none_or(|only| *topic.name == *only));
         let replicas = topics.flat_map(|(_, topic)| self.partitions.of_topic(&topic.name));
         let led = replicas
             .filter(|partition| partition.is_leader())
             .map(|partition| {
                 let view = partition.view();
-                let copy = copied.get(&partition.id()).cloned().unwrap_or_default();
+                let copy = copied(partition.id()).unwrap_or_default();
                 let progress = PartitionProgress {
                     log_start_offset: view.log_start_offset,
                     high_watermark: view.high_watermark,
                     last_stable_offset: view.last_stable_offset,
                     source_end: copy.source_end,
                     caught_up_ms: copy.caught_up_ms,
+                    is_throttled: copy.throttled_until_ms > now_ms(),
                     problem: copy.problem,
                 };
                 (partition.topic_partition.clone(), progress)
@@ -210,8 +174,12 @@ impl Links {
     }
 
     pub(crate) async fn gather_progress(&self, link: &str) -> Progress {
+        self.gather_progress_of(link, None).await
+    }
+
+    pub(crate) async fn gather_progress_of(&self, link: &str, only: Option<&str>) -> Progress {
         let image = self.image();
-        let request = ProgressRequest(link.to_owned());
+        let request = ProgressRequest(link.to_owned(), only.map(str::to_owned));
         let calls = image.live_brokers().map(|broker| async {
             (
                 broker.id,
@@ -238,7 +206,7 @@ impl Links {
         progress
     }
 
-    /// Of one link, or of all.
+    /// Of one link, or of all. Reads the source again first.
     pub async fn status(&self, name: Option<&str>) -> Result<Vec<LinkStatus>, LinkError> {
         let links = match name {
             Some(name) => vec![self.link(name)?],
@@ -248,25 +216,33 @@ impl Links {
     }
 
     async fn status_of(&self, link: &Link) -> LinkStatus {
-        let request = SyncRequest(link.name.clone());
+        let request = SyncRequest::fresh(&link.name);
         let report = async {
             let first = self.image().first_active_broker()?;
             self.connections
-                .request(first, &request, PEER_TIMEOUT)
+                .request(first, &request, FRESH_TIMEOUT.saturating_add(PEER_TIMEOUT))
                 .await
                 .ok()?
         };
-        let (report, progress) = tokio::join!(report, self.gather_progress(&link.name));
-        let report = report.unwrap_or_else(|| SyncReport {
+        let report = report.await.unwrap_or_else(|| SyncReport {
             problems: vec!["the source has not been read yet".into()],
             ..SyncReport::default()
         });
+        let report = report.doubted_unless_fresh();
+        let progress = self.gather_progress(&link.name).await;
         let image = self.image();
+        let link = image.links().link(&link.name).map_or(link, |link| link);
+        let moved = link
+            .moves()
+            .filter(|(_, state)| *state == GroupMove::Promoted);
+        let moving = link.moves().filter(|(_, state)| state.is_promoting());
+        let promoting_groups: Vec<_> = moving.map(|(group, _)| group.clone()).collect();
         let mut mirrors = mirrors(&image, &link.name);
         mirrors.sort_by_key(|(_, topic)| &topic.name);
-        let is_promoting = mirrors
-            .iter()
-            .any(|(mirror, _)| mirror.state == MirrorState::Promoting);
+        let is_promoting = !promoting_groups.is_empty()
+            || mirrors
+                .iter()
+                .any(|(mirror, _)| mirror.state == MirrorState::Promoting);
         let mirrors = mirrors
             .into_iter()
             .map(|(mirror, topic)| mirror_status(mirror, topic, &report, &progress));
@@ -280,6 +256,10 @@ impl Links {
             problems: report.problems,
             promotion_obstacle: report.promotion_obstacle.filter(|_| is_promoting),
             groups: report.groups,
+            objections: report.objections,
+            promoting_groups,
+            promoted_groups: moved.map(|(group, _)| group.clone()).collect(),
+            excluded_topics: link.exclusions.clone().unwrap_or_default().topics,
         }
     }
 
@@ -287,25 +267,19 @@ impl Links {
         let image = self.image();
         let mut metrics = LinkMetrics {
             copied_bytes: self.copied_bytes.load(Ordering::Relaxed),
-            problems: self
-                .reports
-                .lock()
-                .values()
-                .map(|report| report.problems.len())
-                .sum(),
+            problems: self.reports.borrow().problems(),
             ..LinkMetrics::default()
         };
         for link in image.links().all() {
-            let failed = image
-                .links()
-                .mirrors_of(&link.name)
-                .filter(|m| m.state == MirrorState::Failed);
-            metrics.problems += if self.node.is_first_broker() {
-                failed.count()
-            } else {
-                0
-            };
-            for (name, at) in self.own_progress(&link.name) {
+            let is_first = self.node.is_first_broker();
+            for (mirror, topic) in mirrors(&image, &link.name).into_iter().filter(|_| is_first) {
+                metrics.problems += usize::from(mirror.failure().is_some());
+                let key = (link.name.clone(), topic.name.to_string());
+                metrics
+                    .skipped_offsets
+                    .insert(key, mirror.skipped_offsets());
+            }
+            for (name, at) in self.own_progress(&link.name, None) {
                 metrics.problems += usize::from(at.problem.is_some());
                 if let Some(end) = at.source_end {
                     let lag = metrics
@@ -326,16 +300,24 @@ fn mirror_status(
     report: &SyncReport,
     progress: &Progress,
 ) -> MirrorStatus {
-    let is_failed = mirror.state == MirrorState::Failed;
+    let failure = mirror.failure();
+    let is_failed = failure.is_some();
+    let state = if is_failed {
+        MirrorState::Failed
+    } else {
+        mirror.state
+    };
     let mut status = MirrorStatus {
         topic: topic.name.to_string(),
-        state: mirror.state.name().into(),
+        state: state.name().into(),
         partitions: topic.partitions.len(),
         offsets: 0,
         lag: (mirror.is_read_only() && !is_failed).then_some(0),
         open_transactions: Vec::new(),
-        problem: mirror.reason.clone().filter(|_| is_failed),
+        problem: failure,
         cancellation: mirror.reason.clone().filter(|_| !is_failed),
+        skipped_offsets: mirror.skipped_offsets(),
+        is_throttled: false,
     };
     for (index, name) in partitions_of(topic).enumerate() {
         let own = progress.get(&name);
@@ -361,6 +343,7 @@ fn mirror_status(
             .problem
             .or_else(|| Some(format!("partition {index}: {}", problem?)));
         if let Some(at) = own {
+            status.is_throttled |= at.is_throttled && mirror.state.copies();
             status.offsets = status
                 .offsets
                 .saturating_add(at.high_watermark - at.log_start_offset);
@@ -371,41 +354,4 @@ fn mirror_status(
         }
     }
     status
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_report_has_a_limit_in_bytes_and_counts_what_it_leaves_out() {
-        let group = GroupStatus {
-            group: "g".repeat(1 << 20),
-            state: String::new(),
-        };
-        let report = SyncReport {
-            problems: vec!["p".repeat(30_000); 5],
-            groups: vec![group; 5],
-            ..SyncReport::default()
-        }
-        .shortened();
-        assert_eq!(report.groups.len(), 3);
-        assert_eq!(
-            report.problems[2..],
-            [
-                "3 more problem(s) are not shown",
-                "2 more group(s) are not shown"
-            ]
-        );
-    }
-
-    #[test]
-    fn the_line_of_an_interrupted_link_has_a_limit_and_is_logged_once() {
-        let mut report = SyncReport::default();
-        let reason = "€".repeat(1 << 20);
-        let line = report.interrupt(&reason).unwrap().to_owned();
-        assert!(line.ends_with("€…") && line.len() <= MAX_LINE_BYTES + "…".len());
-        assert_eq!(report.interrupt(&reason), None);
-        assert_eq!(report.problems, [line]);
-    }
 }

@@ -5,20 +5,27 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use strandline_metadata::link::{Link, LinkCommand, Mirror, MirrorState};
+use strandline_metadata::link::{Link, LinkCommand, LinkImage, Mirror, MirrorState};
 use strandline_metadata::{ClusterImage, TopicImage};
-use strandline_types::{OFFSETS_TOPIC, Offset, TimestampMs, TopicPartition};
+use strandline_types::{OFFSETS_TOPIC, Offset, TimestampMs, TopicId, TopicPartition};
 use strandline_wire::special_timestamp::LATEST;
 
 use crate::Links;
-use crate::groups::GroupCopier;
-use crate::operations::{add_mirror, matching_topics};
+use crate::durability::{adapted, replicas_of};
+use crate::groups::{GroupCopier, GroupPass};
+use crate::operations::add_mirror;
 use crate::promotion::Promotion;
+use crate::readiness::Readiness;
+use crate::report::SyncReport;
+use crate::selection::Selection;
 use crate::slot::note_interval_ms;
-use crate::source::{Source, SourceMetadata};
-use crate::status::{Progress, SyncReport};
+use crate::source::{Source, SourceMetadata, describe};
+use crate::status::Progress;
+use crate::survey::Hidden;
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Unless a status, a promotion or a change of the link needs them earlier.
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(500);
 /// The lag is compared with its value at least this long ago.
 const RATE_WINDOW: Duration = Duration::from_secs(15);
@@ -29,10 +36,28 @@ pub(crate) struct Synchroniser {
     links: Arc<Links>,
     name: String,
     source: Option<Source>,
+    selection: Option<Selection>,
+    followed: Option<Followed>,
     groups: GroupCopier,
     promotion: Promotion,
     /// The older and the newer measurement of the lag.
     lags: Option<[(Instant, i64); 2]>,
+}
+
+/// The last look at the source's settings and ACLs, which take most of an idle link's bytes.
+struct Followed {
+    at: Instant,
+    hidden: Hidden,
+    /// By topic. `None` until the settings are read.
+    problems: Option<BTreeMap<String, String>>,
+}
+
+fn outline<'a>(
+    links: &'a LinkImage,
+    link: &'a str,
+) -> impl Iterator<Item = (TopicId, MirrorState)> {
+    let mirrors = links.mirrors_of(link);
+    mirrors.map(|mirror| (mirror.topic_id, mirror.state))
 }
 
 pub(crate) fn mirrors<'a>(
@@ -71,6 +96,8 @@ impl Synchroniser {
             links,
             name,
             source: None,
+            selection: None,
+            followed: None,
             groups: GroupCopier::default(),
             promotion: Promotion::default(),
             lags: None,
@@ -79,67 +106,101 @@ impl Synchroniser {
 
     pub async fn run(mut self) {
         let mut images = self.links.node.quorum.subscribe();
+        let mut reports = self.links.reports.subscribe();
         loop {
+            let began = Instant::now();
             let image = self.links.image();
             let (seen, first) = (image.links().clone(), image.first_active_broker());
             let is_placed = image.unplaced_topics().is_none();
             drop(image);
             let is_first = is_placed && self.links.node.is_first_broker();
-            if let Some(link) = seen.link(&self.name).filter(|_| is_first) {
-                self.report(link).await;
+            let link = seen.link(&self.name).filter(|_| is_first);
+            let is_promoting = link.is_some_and(|link| {
+                let mut mirrors = seen.mirrors_of(&link.name);
+                link.moves().any(|(_, state)| state.is_promoting())
+                    || mirrors.any(|mirror| mirror.state == MirrorState::Promoting)
+            });
+            if let Some(link) = link {
+                if is_promoting || reports.borrow().is_wanted(&self.name) {
+                    self.followed = None;
+                }
+                self.report(link, began).await;
             } else {
-                self.links.reports.lock().remove(&self.name);
+                self.links.reports.send_modify(|all| all.forget(&self.name));
                 self = Self::new(self.links, self.name);
             }
             tokio::time::sleep(PROMOTION_INTERVAL).await;
-            if seen
-                .mirrors_of(&self.name)
-                .all(|mirror| mirror.state != MirrorState::Promoting)
-            {
+            if !is_promoting {
+                // Gaps and notes change mirrors all the time, and need no pass.
                 let changed = images.wait_for(|image| {
-                    *image.links() != seen || image.first_active_broker() != first
+                    image.first_active_broker() != first
+                        || !outline(image.links(), &self.name).eq(outline(&seen, &self.name))
+                        || image.links().link(&self.name) != seen.link(&self.name)
                 });
-                let pause = INTERVAL.saturating_sub(PROMOTION_INTERVAL);
-                drop(tokio::time::timeout(pause, changed).await);
+                tokio::select! {
+                    _ = changed => self.followed = None,
+                    _ = reports.wait_for(|all| all.is_wanted(&self.name)) => {}
+                    () = tokio::time::sleep(INTERVAL.saturating_sub(PROMOTION_INTERVAL)) => {}
+                }
             }
         }
     }
 
-    async fn report(&mut self, link: &Link) {
+    async fn report(&mut self, link: &Link, began: Instant) {
         let mut report = SyncReport::default();
         let result = async {
             let source = match self.source.take() {
                 Some(source) => source,
                 None => Source::open(&self.links.node, link).await?,
             };
-            self.synchronise(link, &source, &mut report).await?;
+            let selection = match self.selection.take().filter(|known| known.is_of(link)) {
+                Some(selection) => selection,
+                None => Selection::of(link).map_err(|error| error.to_string())?,
+            };
+            self.synchronise(link, &selection, &source, &mut report)
+                .await?;
             // A new client forgets brokers and coordinators that are gone.
             self.source = (!report.needs_new_client).then_some(source);
+            self.selection = Some(selection);
             Ok::<_, String>(())
         };
-        let result = result.await;
-        let mut reports = self.links.reports.lock();
-        let known = reports.entry(self.name.clone()).or_default();
-        match result {
-            Ok(()) => *known = report.shortened(),
-            Err(problem) => {
-                if let Some(problem) = known.interrupt(&problem) {
-                    tracing::warn!(link = self.name, problem, "a link is interrupted");
-                }
-                self.promotion = Promotion::default();
-            }
+        let result = result.await.map(|()| report.shortened());
+        if result.is_err() {
+            self.promotion = Promotion::default();
+            self.followed = None;
         }
+        self.links
+            .reports
+            .send_modify(|all| all.note(&self.name, began, result));
     }
 
     async fn synchronise(
         &mut self,
         link: &Link,
+        selection: &Selection,
         source: &Source,
         report: &mut SyncReport,
     ) -> Result<(), String> {
         let metadata = source.metadata(None).await?;
-        self.follow_topics(link, source, &metadata, report).await?;
+        let is_recent = |known: &Followed| known.at.elapsed() < SETTINGS_INTERVAL;
+        let mut followed = match self.followed.take().filter(is_recent) {
+            Some(followed) => followed,
+            None => Followed {
+                at: Instant::now(),
+                hidden: source.hidden().await.map_err(describe)?,
+                problems: None,
+            },
+        };
+        let rejected = self
+            .follow_topics((link, selection), (source, &metadata), &mut followed)
+            .await?;
+        let problems = followed.problems.iter().flatten();
+        report.problems = problems
+            .map(|(name, one)| format!("{name}: {one}"))
+            .collect();
+        // The groups and the mirrors of a promotion must come from one image.
         let image = self.links.image();
+        let link = image.links().link(&link.name).map_or(link, |link| link);
         let mirrors = mirrors(&image, &link.name);
         let is_same = |(mirror, topic): &&(&Mirror, &TopicImage)| {
             metadata
@@ -193,10 +254,35 @@ impl Synchroniser {
                 )
             });
         report.seconds_left = self.seconds_left(lags.fold(0, i64::saturating_add));
-        let unready = self
-            .groups
-            .copy(&self.links, link, source, &progress, report)
-            .await;
+        let pass = GroupPass {
+            links: &self.links,
+            image: &image,
+            link,
+            source,
+            selection,
+            metadata: &metadata,
+            ends: &ends,
+            progress: &progress,
+        };
+        let (groups, unready) = self.groups.copy(&pass, report).await;
+        let readiness = Readiness {
+            image: &image,
+            link,
+            selection,
+            metadata: &metadata,
+            rejected: &rejected,
+        };
+        report.objections = readiness.objections(&groups, followed.hidden, None);
+        let missing = report.objections.iter().filter(|one| {
+            one.kind() == "missing"
+                && one
+                    .subject()
+                    .is_some_and(|name| selection.takes_topic(name))
+        });
+        report
+            .problems
+            .extend(missing.map(|one| one.message.clone()));
+        self.followed = Some(followed);
         let promoting: Vec<_> = mirrors
             .into_iter()
             .filter(|(m, _)| m.state == MirrorState::Promoting)
@@ -215,10 +301,14 @@ impl Synchroniser {
         let is_leaderless = offsets.copied().any(|leader| leader.is_none());
         let unready = unready
             .or(is_leaderless.then(|| "some groups of the source have no coordinator".into()));
-        match self
-            .promotion
-            .decide(&promoting, &ends, &progress, unready, began..Instant::now())
-        {
+        match self.promotion.decide(
+            link,
+            &promoting,
+            &ends,
+            &progress,
+            unready,
+            began..Instant::now(),
+        ) {
             Ok(Some(command)) => report.problems.extend(
                 self.links
                     .commit(command)
@@ -232,74 +322,79 @@ impl Synchroniser {
         Ok(())
     }
 
+    /// Returns the reason for each mirror that could not be added.
     async fn follow_topics(
         &self,
-        link: &Link,
-        source: &Source,
-        metadata: &SourceMetadata,
-        report: &mut SyncReport,
-    ) -> Result<(), String> {
+        (link, selection): (&Link, &Selection),
+        (source, metadata): (&Source, &SourceMetadata),
+        followed: &mut Followed,
+    ) -> Result<BTreeMap<String, String>, String> {
         let image = self.links.image();
-        let known = mirrors(&image, &link.name).into_iter();
-        let known: BTreeMap<_, _> = known
-            .map(|(mirror, topic)| (&*topic.name, (mirror, topic)))
-            .collect();
-        let mut names = matching_topics(link, metadata).map_err(|error| error.to_string())?;
-        names.retain(|name| !link.promoted.contains(*name));
-        for name in names
-            .iter()
-            .filter(|name| !link.adds_topics && !known.contains_key(**name))
-        {
-            report.problems.push(format!(
-                "{name} matches, but is not copied: the link is paused or promoted"
-            ));
-        }
-        names.retain(|name| {
-            known
-                .get(name)
-                .map_or(link.adds_topics, |(mirror, _)| mirror.state.copies())
+        let config = self.links.node.config();
+        let commit = async |command| self.links.commit(command).await.map_err(|e| e.to_string());
+        let is_new = |name: &&str| {
+            link.adds_topics
+                && selection.takes_topic(name)
+                && !link.promoted.contains(*name)
+                && image.topic(name).is_none()
+        };
+        let new = metadata.topics.keys().map(String::as_str).filter(is_new);
+        let new: Vec<_> = new.collect();
+        let mut known = mirrors(&image, &link.name);
+        known.retain(|(mirror, own)| {
+            mirror.state.copies() && metadata.topics.contains_key(&*own.name)
         });
-        let mut all_settings = source.settings(&names).await?;
-        let new: Vec<_> = names
-            .iter()
-            .copied()
-            .filter(|name| image.topic(name).is_none())
-            .collect();
+        let is_due = followed.problems.is_none();
+        let due = known.iter().filter(|_| is_due).map(|(_, own)| &*own.name);
+        let due: Vec<_> = due.chain(new.iter().copied()).collect();
+        let mut all_settings = source.settings(&due).await?;
+        let mut settings_of = |name: &str| {
+            let settings = all_settings.remove(name);
+            settings.unwrap_or_else(|| Err("the source lacks its settings".into()))
+        };
         let ends = source.topic_offsets(metadata, &new, LATEST).await;
-        for name in names {
-            let followed = async {
+        let mut rejected = BTreeMap::new();
+        for name in new {
+            let added = async {
+                let topic = (name, metadata.topic(name)?);
+                commit(add_mirror(
+                    &image,
+                    &config,
+                    link,
+                    topic,
+                    settings_of(name)?,
+                    &ends,
+                )?)
+                .await
+            };
+            rejected.extend(added.await.err().map(|reason| (name.to_owned(), reason)));
+        }
+        let problems = followed.problems.get_or_insert_default();
+        for (mirror, own) in known {
+            let name = &*own.name;
+            let result = async {
                 let topic = metadata.topic(name)?;
-                let settings = all_settings
-                    .remove(name)
-                    .unwrap_or_else(|| Err("the source lacks its settings".into()));
-                let commit =
-                    async |command| self.links.commit(command).await.map_err(|e| e.to_string());
-                let Some((mirror, own)) = known.get(name) else {
-                    return commit(add_mirror(&image, link, name, topic, settings?, &ends)?).await;
-                };
                 if let Some(reason) = topic.replaces(mirror) {
                     self.links.fail(own.id, name, reason).await;
                     return Ok(());
                 } else if topic.partitions.len() > own.partitions.len() {
-                    commit(LinkCommand::FollowPartitions(
-                        own.id,
-                        topic.partitions.len() as i32,
-                    ))
-                    .await?;
+                    let count = topic.partitions.len() as i32;
+                    commit(LinkCommand::FollowPartitions(own.id, count)).await?;
                 }
-                match settings? {
-                    settings if settings == mirror.source_settings => Ok(()),
+                if !is_due {
+                    return Ok(());
+                }
+                let before = &mirror.source_settings;
+                match adapted(settings_of(name)?, before, replicas_of(own), &config) {
+                    settings if settings == *before => Ok(()),
                     settings => commit(LinkCommand::FollowSettings(own.id, settings)).await,
                 }
             };
-            report.problems.extend(
-                followed
-                    .await
-                    .err()
-                    .map(|problem| format!("{name}: {problem}")),
-            );
+            if let Err(problem) = result.await {
+                problems.insert(name.to_owned(), problem);
+            }
         }
-        Ok(())
+        Ok(rejected)
     }
 
     /// A later leader needs this time, to know whether it may have missed tombstones.

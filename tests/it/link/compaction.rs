@@ -72,6 +72,15 @@ async fn a_short_pause_that_may_miss_a_tombstone_fails_the_mirror_and_verify_fin
         "longer than delete.retention.ms",
     )
     .await;
+    post(&target, "/links/repair?name=old&execute=true").await;
+    let end = offset_of(&source, "t", LATEST).await;
+    wait_for_offset(&target, "t", LATEST, end).await;
+    let verified = post(&target, "/links/verify?name=old").await;
+    assert!(
+        verified[0]["faults"]
+            .to_string()
+            .contains("the last value of the key")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

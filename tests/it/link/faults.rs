@@ -49,6 +49,7 @@ async fn each_change_of_the_source_fails_only_its_own_mirror() {
         before.push(values_of(&target, topic).await);
     }
     act(&target, "pause").await;
+    super::groups::commit(&target, "b-expired", 40).await;
 
     source.stop().await;
     std::fs::remove_dir_all(&log).unwrap();
@@ -85,7 +86,7 @@ async fn each_change_of_the_source_fails_only_its_own_mirror() {
     shows(
         &http,
         "/problems",
-        "taken: a topic with this name exists in this cluster",
+        "taken matches, but is not copied: a topic with this name exists in this cluster",
     )
     .await;
     assert!(values_of(&target, "taken").await == own);
@@ -95,6 +96,12 @@ async fn each_change_of_the_source_fails_only_its_own_mirror() {
         "has failed",
     )
     .await;
+    let verified = post(&target, "/links/verify?name=old&topic=b-expired").await;
+    assert!(
+        verified[0]["faults"]
+            .to_string()
+            .contains("b-expired has failed")
+    );
     delete_topic(&target.address(), "c-regrown").await;
     becomes_equal(&source.address(), &target.address(), "c-regrown").await;
 }
@@ -180,8 +187,7 @@ async fn a_wrong_request_or_setting_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_loss_before_the_first_copied_record_is_noticed() {
-    allow_error("a mirror has failed");
+async fn a_loss_before_the_first_copied_record_is_counted() {
     let source = start_source(&[]).await;
     filled(&source, "t", &[], 0).await;
     let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
@@ -197,12 +203,8 @@ async fn a_loss_before_the_first_copied_record_is_noticed() {
     )
     .await;
     act(&target, "resume").await;
-    shows(
-        &target.http_address(),
-        "/mirrors/0/problem",
-        "deleted the offsets 0 to 59",
-    )
-    .await;
+    shows(&target.http_address(), "/mirrors/0/skipped_offsets", "60").await;
+    becomes_equal(&source.address(), &target.address(), "t").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

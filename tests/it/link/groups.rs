@@ -1,6 +1,6 @@
 //! The offsets of groups, and the command's verdict on a promotion.
 
-use strandline_client::{CommittedOffset, GroupMetadata, commit_offsets, committed};
+use strandline_client::{CommittedOffset, GroupMetadata};
 use strandline_wire::share::{DescribeShareGroupOffsetsRequest, RequestedOffsets};
 
 use super::*;
@@ -9,14 +9,14 @@ fn client_of(broker: &TestBroker) -> std::sync::Arc<Cluster> {
     Cluster::new(&broker.address(), ClientOptions::default())
 }
 
-async fn commit(broker: &TestBroker, topic: &str, offset: i64) {
+pub(super) async fn commit(broker: &TestBroker, topic: &str, offset: i64) {
     let offsets = [((topic.into(), 0), offset)].into();
     commit_offsets(&client_of(broker), "g", ("", -1), &offsets)
         .await
         .unwrap();
 }
 
-async fn is_at(broker: &TestBroker, topic: &str, expected: i64) {
+pub(super) async fn is_at(broker: &TestBroker, topic: &str, expected: i64) {
     eventually(
         &format!("the group is at {expected} in {topic}"),
         || async {
@@ -30,7 +30,7 @@ async fn is_at(broker: &TestBroker, topic: &str, expected: i64) {
 }
 
 /// A member of the group that consumes nothing.
-async fn join(broker: &TestBroker) {
+pub(super) async fn join(broker: &TestBroker) {
     let request = m::ConsumerGroupHeartbeatRequest::default()
         .with_group_id(m::GroupId("g".into()))
         .with_member_id("member".into())
@@ -44,7 +44,7 @@ async fn join(broker: &TestBroker) {
     assert_eq!(joined.unwrap().error_code, 0);
 }
 
-async fn linked() -> (TestBroker, TestBroker) {
+pub(super) async fn linked() -> (TestBroker, TestBroker) {
     let source = start_source(&[]).await;
     for topic in ["a", "b"] {
         filled(&source, topic, &[], 100).await;

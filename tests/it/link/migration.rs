@@ -1,6 +1,6 @@
 //! From the creation of a link to its promotion or failover.
 
-use strandline_client::{Producer, ProducerOptions, commit_offsets, committed};
+use strandline_client::{Producer, ProducerOptions};
 use strandline_tests::{SharedTier, TestCluster};
 
 use super::*;
@@ -124,7 +124,7 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
     shows(&http, "/problems", "u matches, but is not copied").await;
     shows(&http, "/problems", "the source has t-1").await;
     assert_eq!(
-        post(&target, "/links/verify?name=old").await[0]["faults"],
+        post(&target, "/links/verify?name=old&topic=t").await[0]["faults"],
         json!(["the source has more partitions"])
     );
     act(&target, "resume").await;

@@ -2,14 +2,19 @@
 
 mod compaction;
 mod faults;
+mod gaps;
 mod groups;
 mod large_batches;
 mod migration;
+mod readiness;
+mod waves;
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use strandline_client::{ClientOptions, Cluster, Consumer, ConsumerOptions, list_offsets};
+use strandline_client::{
+    ClientOptions, Cluster, Consumer, ConsumerOptions, commit_offsets, committed, list_offsets,
+};
 use strandline_wire::batch::Record;
 
 use crate::coordinators::transactions::{committed_values, producer, record};

@@ -59,6 +59,9 @@ async fn a_link_needs_only_to_read_its_source_and_copies_every_acl() {
         problems,
         json!([null, "the link's user lacks the ACL Read at the source"])
     );
+    let objections = plan["objections"].as_array().unwrap().iter();
+    let objections: Vec<_> = objections.map(|one| &one["name"]).collect();
+    assert_eq!(objections, ["missing:unreadable"]);
     wait_for_offset(
         &target,
         "open",
@@ -85,4 +88,10 @@ async fn a_link_needs_only_to_read_its_source_and_copies_every_acl() {
     );
     let again = post(&target, "/links/acls?name=old").await;
     assert_eq!(json!([again["acls"], again["quotas"]]), json!([[], []]));
+
+    let describe = "--allow-principal User:alice --operation Describe --operation DescribeConfigs";
+    let removal = format!("--remove --force {describe} --topic * --cluster");
+    assert!(administer(&source, "kafka-acls", &removal).await);
+    shows(&http, "/objections", "hidden-topics").await;
+    shows(&http, "/objections", "hidden-groups").await;
 }

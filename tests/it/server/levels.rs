@@ -57,7 +57,7 @@ async fn levels_are_those_of_the_metadata_and_rise_no_further_than_every_process
     let (code, reason) = update(&mut connection, OURS, 99).await;
     assert_eq!(code, ErrorCode::InvalidUpdateVersion.code());
     assert!(
-        reason.ends_with("Local controller 1 only supports versions 1-4"),
+        reason.ends_with("Local controller 1 only supports versions 1-5"),
         "{reason}"
     );
     let (_, reason) = update(&mut connection, "share.version", 2).await;
@@ -73,7 +73,7 @@ async fn every_process_of_a_cluster_is_listed_with_its_release() {
         let status: UpgradeStatus = serde_json::from_str(&page).unwrap();
         assert_eq!((status.level, status.members.len()), (4, 3), "{page}");
         for member in status.members {
-            assert_eq!((member.min_level, member.max_level), (1, 4));
+            assert_eq!((member.min_level, member.max_level), (1, 5));
             assert_eq!(member.release, env!("CARGO_PKG_VERSION"));
         }
     }

@@ -15,6 +15,13 @@ impl UserClient {
             link.mirrors.retain(|mirror| self.sees_topic(&mirror.topic));
             link.groups
                 .retain(|one| self.may(Describe, Resource::group(&one.group)));
+            for groups in [&mut link.promoting_groups, &mut link.promoted_groups] {
+                groups.retain(|group| self.may(Describe, Resource::group(group)));
+            }
+            link.objections.retain(|one| match one.subject() {
+                Some(group) if one.concerns_group() => self.may(Describe, Resource::group(group)),
+                topic => topic.is_none_or(|topic| self.sees_topic(topic)),
+            });
         }
         Ok(json!({"links": links}))
     }

@@ -13,7 +13,8 @@ const MAX_ROWS = 200;
 const stateOf = ({ state, problem }) => badge(state, state === "failed" ? "bad" : problem || state === "paused" ? "warn" : "good");
 
 /** @type {(link: Link) => Child} */
-function linkSection({ name, source_cluster_id, topics, seconds_left, problems, promotion_obstacle, mirrors, groups }) {
+function linkSection({ name, source_cluster_id, topics, seconds_left, problems, promotion_obstacle, objections, mirrors, groups }) {
+  const concerns = [...new Set([...problems, ...objections.map(({ message }) => message)])];
   const left = seconds_left ? ` About ${duration(seconds_left * 1000)} left.` : "";
   const isCut = Math.max(mirrors.length, groups.length) > MAX_ROWS;
   const troubled = mirrors.toSorted((a, b) => Number(b.problem !== null) - Number(a.problem !== null));
@@ -21,14 +22,14 @@ function linkSection({ name, source_cluster_id, topics, seconds_left, problems, 
   return [
     h("h2", {}, name),
     note(`Topics ${topics} of cluster ${source_cluster_id}: ${count(sum(mirrors.map(({ offsets }) => offsets)))} offsets here.${left}`),
-    warnings([...problems.slice(0, MAX_ROWS), ...(promotion_obstacle ? [`The promotion waits: ${promotion_obstacle}.`] : [])]),
+    warnings([...concerns.slice(0, MAX_ROWS), ...(promotion_obstacle ? [`The promotion waits: ${promotion_obstacle}.`] : [])]),
     table(`Mirrors of ${name}`, troubled.slice(0, MAX_ROWS), [
       ["Topic", ({ topic }) => topicLink(topic), "name"],
       ["State", stateOf],
       ["Partitions", ({ partitions }) => count(partitions), "number"],
       ["Offsets", ({ offsets }) => count(offsets), "number"],
       ["Lag", ({ lag }) => count(lag), "number"],
-      ["Problem", ({ problem, cancellation }) => problem ?? cancellation],
+      ["Problem", ({ problem, cancellation, is_throttled }) => problem ?? cancellation ?? (is_throttled ? "throttled by the source" : null)],
     ]),
     groups.length > 0 &&
       table(`Groups of ${name}`, inexact.slice(0, MAX_ROWS), [

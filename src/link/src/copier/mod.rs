@@ -9,7 +9,10 @@ mod simulation;
 use std::ops::Range;
 
 use strandline_types::{LeaderEpoch, NO_TIMESTAMP, Offset};
-use strandline_wire::batch::{BatchHeader, placeholder, split_batches, verify_crc, write_mirrored};
+use strandline_wire::batch::{
+    BatchHeader, EndTransactionMarker, TransactionResult, patch_for_append, placeholder,
+    split_batches, verify_crc, write_mirrored,
+};
 
 /// A gap needs a segment for every 2³¹ offsets.
 const MAX_GAP: i64 = 1 << 42;
@@ -49,6 +52,7 @@ pub(crate) struct Rules {
     pub is_compacted: bool,
     /// The mirror has lagged for longer than the source keeps tombstones.
     pub is_outdated: bool,
+    pub now_ms: i64,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +62,10 @@ pub(crate) struct Copier {
     is_compared: bool,
     /// The source's log start offset, if a fresh mirror begins there.
     first_offset: Offset,
+    /// The end of a gap that may be skipped.
+    resume_offset: Offset,
+    /// The producers, with their epochs, whose transactions are open before that gap.
+    interrupted: Vec<(i64, i16)>,
 }
 
 /// Whether a batch only marks its offsets as used.
@@ -72,6 +80,8 @@ impl Copier {
             tail,
             is_compared: false,
             first_offset: 0,
+            resume_offset: 0,
+            interrupted: Vec::new(),
         }
     }
 
@@ -101,8 +111,19 @@ impl Copier {
     }
 
     pub fn fetch_offset(&self) -> Offset {
-        let next = self.end_offset.max(self.first_offset);
+        let next = self.end_offset.max(self.resume_offset);
         self.doubted().map_or(next, |last| last.last_offset())
+    }
+
+    /// Continues behind a gap. The markers of the `open` transactions may lie in it, so these are
+    /// aborted there: they would block `read_committed` for ever, or be decided by a later marker.
+    pub fn skip_to(&mut self, offset: Offset, open: Vec<(i64, i16)>) {
+        match &mut self.tail {
+            Tail::Fresh { history_end } => (*history_end, self.first_offset) = (offset, offset),
+            tail => *tail = Tail::Removed,
+        }
+        self.resume_offset = offset;
+        self.interrupted = open;
     }
 
     /// Whether a response to [`Self::fetch_offset`] shows that compaction may have removed records
@@ -128,7 +149,10 @@ impl Copier {
             Tail::Fresh { history_end } if source.start > history_end => {
                 return Err(Fault::Lost(history_end.max(self.end_offset)..source.start));
             }
-            Tail::Fresh { .. } => self.first_offset = source.start,
+            Tail::Fresh { .. } => {
+                self.first_offset = source.start;
+                self.resume_offset = source.start;
+            }
             _ if source.start > self.end_offset => {
                 return Err(Fault::Lost(self.end_offset..source.start));
             }
@@ -160,7 +184,7 @@ impl Copier {
             }
         }
         // A later batch cannot begin below the end of an empty source.
-        if records.is_empty() && high_watermark == next.first_offset {
+        if records.is_empty() && high_watermark == next.resume_offset {
             next.bridge(high_watermark, rules, &mut copy)?;
         }
         *self = next;
@@ -190,7 +214,8 @@ impl Copier {
                 Err(out_of_order(&source))
             };
         }
-        let lacks_records = source.base_offset > self.end_offset || source.lacks_records();
+        let next_offset = self.end_offset.max(self.resume_offset);
+        let lacks_records = source.base_offset > next_offset || source.lacks_records();
         if lacks_records && rules.is_outdated && !matches!(self.tail, Tail::Fresh { .. }) {
             return Err(Fault::Outdated(self.end_offset));
         } else if is_placeholder(&source) {
@@ -216,6 +241,12 @@ impl Copier {
             let reason = format!("more than {MAX_GAP} offsets are missing before it");
             return Err(Fault::Unusable(end_offset, reason));
         }
+        let room = usize::try_from(end_offset.min(self.resume_offset) - self.end_offset);
+        let interrupted = std::mem::take(&mut self.interrupted);
+        for producer in interrupted.into_iter().take(room.unwrap_or(0)) {
+            copy.extend(abort(producer, self.end_offset, rules));
+            self.end_offset += 1;
+        }
         while self.end_offset < end_offset {
             let count = (end_offset - self.end_offset).min(i32::MAX.into());
             copy.extend(placeholder(&BatchHeader {
@@ -229,6 +260,17 @@ impl Copier {
         }
         Ok(())
     }
+}
+
+/// A coordinator epoch of −1 fences no later marker of the source.
+fn abort(producer: (i64, i16), offset: Offset, rules: Rules) -> Vec<u8> {
+    let marker = EndTransactionMarker {
+        result: TransactionResult::Abort,
+        coordinator_epoch: -1,
+    };
+    let batch = marker.batch(producer, 0, rules.now_ms);
+    let front = patch_for_append(&batch.header, offset, rules.leader_epoch.0);
+    [&front, batch.bytes.get(front.len()..).unwrap_or_default()].concat()
 }
 
 fn out_of_order(header: &BatchHeader) -> Fault {

@@ -26,6 +26,8 @@ struct World {
     /// The source's end when the mirror was created.
     history_end: Offset,
     was_truncated: bool,
+    /// The gaps that the copier has reported, and was told to skip.
+    skipped: Vec<Range<Offset>>,
     mirror: Vec<Batch>,
 }
 
@@ -152,11 +154,13 @@ fn run(seed: u64) -> Option<Fault> {
     let rng = &mut StdRng::seed_from_u64(seed);
     // A removed last batch hides a truncation, so no run has both.
     let [compacts, expires, truncates] = [0, 1, 2].map(|kind| seed % 3 == kind);
+    let skips = seed % 2 == 0;
     let rules = Rules {
         leader_epoch: LeaderEpoch(7),
         producer_mask: MASK,
         is_compacted: compacts,
         is_outdated: false,
+        now_ms: 0,
     };
     let start = [0, 5, 5 << 31][rng.random_range(0..3)];
     let mut world = World {
@@ -192,7 +196,12 @@ fn run(seed: u64) -> Option<Fault> {
             }
             _ => {
                 let before = values(&world.mirror).len();
-                if let Err(fault) = world.fetch(&mut copier, rules, rng) {
+                let fetched = world.fetch(&mut copier, rules, rng);
+                if let (Err(Fault::Lost(lost)), true) = (&fetched, skips) {
+                    assert_eq!(lost.end, world.offsets.start, "seed {seed}");
+                    world.skipped.push(lost.clone());
+                    copier.skip_to(lost.end, Vec::new());
+                } else if let Err(fault) = fetched {
                     let is_due = match &fault {
                         Fault::Lost(lost) => {
                             lost.end == world.offsets.start
@@ -222,6 +231,7 @@ fn run(seed: u64) -> Option<Fault> {
     let readable = values(&world.source).split_off(&needed);
     let is_whole = readable
         .iter()
+        .filter(|(at, _)| !world.skipped.iter().any(|gap| gap.contains(at)))
         .all(|(at, value)| copied.get(at) == Some(value));
     assert!(
         copier.is_in_doubt() || is_whole && copier.end_offset == world.offsets.end,
@@ -256,6 +266,7 @@ fn an_outdated_copy_fails_at_the_first_gap_and_an_enormous_gap_is_unusable() {
         producer_mask: MASK,
         is_compacted: true,
         is_outdated: true,
+        now_ms: 0,
     };
     let mut copier = world.restart();
     let mut accept = |index: usize| {

@@ -40,7 +40,7 @@ impl Partition {
                     _ => ErrorCode::PolicyViolation,
                 },
                 message: format!(
-                    "{} is a read-only mirror until `strandline link promote {}`",
+                    "{0} is a read-only mirror until `strandline link promote {1} --topic {0}`",
                     self.topic_partition.topic, mirror.link
                 ),
             })
@@ -78,7 +78,7 @@ impl OwnedPartition {
         let copies = self
             .handle
             .mirror()
-            .is_some_and(|mirror| mirror.state.copies());
+            .is_some_and(|mirror| mirror.copies_partition(self.handle.id().partition));
         let is_current =
             self.machine.leads_in(leader_epoch) && self.log.log_end_offset() == end_offset;
         if !copies || !is_current || self.handle.is_offline() {

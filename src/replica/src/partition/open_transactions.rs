@@ -113,6 +113,15 @@ impl OpenTransactions {
         open.any(|transaction| now.ms_since(transaction.began) > age_ms)
     }
 
+    /// The producer id and the epoch of each transaction.
+    #[doc(hidden)]
+    pub fn producers(&self) -> Vec<(i64, i16)> {
+        let table = self.0.lock();
+        let open = table.by_producer.values();
+        open.map(|one| (one.producer.id, one.producer.epoch))
+            .collect()
+    }
+
     /// The transactions that need a check.
     pub fn untrusted(&self) -> Vec<OpenTransaction> {
         let table = self.0.lock();

@@ -1,5 +1,6 @@
-//! A mirror of a topic in a second cluster, under all faults of this one. The source keeps every
-//! record, so it is the model of its mirror. The link is promoted before or after the restore.
+//! A mirror of a topic in a second cluster, under all faults of this one. The source is the model
+//! of its mirror. The link is promoted before or after the restore, sometimes after a gap, and
+//! sometimes with a group.
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use rand::seq::SliceRandom;
 use strandline_wire::batch::TransactionResult::{Abort, Commit};
 use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
-use strandline_wire::special_timestamp::LATEST;
+use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
 use super::Worker;
 use crate::client::{Batch, FetchPlan, ID_HEADER, Protocol, Session, Unavailable};
@@ -141,8 +142,25 @@ impl<'a> Worker<'a> {
 
     /// The first producer of this cluster continues at the source's end.
     pub fn promote_mirror(&mut self) -> Result<()> {
+        if self.rng.random() {
+            self.repair_gap()?;
+        }
         self.commit_at_source()?;
-        self.change_link("promote")?;
+        if self.rng.random() {
+            self.change_link("promote")?;
+        } else {
+            let path =
+                format!("/links/promotion?name=old&topic_pattern=.*&groups=[%22{FOLLOWED}%22]");
+            self.client.retry("a promotion with a group", |client| {
+                let plan = client.call_route("POST", &path)?;
+                ensure!(
+                    plan["objections"][0].is_null(),
+                    Unavailable(plan.to_string())
+                );
+                Ok(())
+            })?;
+            self.run.count("(groups promoted)");
+        }
         self.await_link("the promotion", "promoted")?;
         let mut source = self.source()?;
         let (end, followed) = (
@@ -164,6 +182,39 @@ impl<'a> Worker<'a> {
         );
         self.run.count("(mirrors promoted)");
         Ok(())
+    }
+
+    /// The source deletes records that are not copied, and that the group `RESET` has not read here.
+    fn repair_gap(&mut self) -> Result<()> {
+        self.change_link("pause")?;
+        self.await_link("the pause", "paused")?;
+        let mut source = self.source()?;
+        let session = source.client.init_producer(None, Protocol::V2, 0)?;
+        source.write_mirrored(&session)?;
+        let gap_end = source.mirrored_end(ReadUncommitted)?;
+        source.client.delete_records(MIRRORED, gap_end)?;
+        self.write_to_source()?;
+        self.change_link("resume")?;
+        self.await_link("the gap", "failed")?;
+        self.client.retry("the repair", |client| {
+            let repairs = client.call_route("POST", "/links/repair?name=old&execute=true")?;
+            ensure!(
+                repairs[0]["problem"].is_null(),
+                Unavailable(repairs.to_string())
+            );
+            Ok(())
+        })?;
+        self.await_link("the repair", "active")?;
+        self.client.retry("the end of the gap", |client| {
+            let (start, _) = client.list_offset(MIRRORED, EARLIEST, ReadUncommitted)?;
+            ensure!(
+                start == gap_end,
+                Unavailable(format!("the mirror starts at {start}"))
+            );
+            Ok(())
+        })?;
+        self.run.count("(gaps of mirrors repaired)");
+        self.audit_mirror()
     }
 
     /// Ends with the link and its topic deleted.
@@ -271,7 +322,12 @@ impl<'a> Worker<'a> {
 
     /// Waits for the offsets that the mirror lacks.
     fn compare_mirror(&mut self, start: i64, end: i64, isolation: Isolation) -> Result<()> {
-        let expected = self.source()?.read_mirrored(start, end, isolation)?;
+        let mut source = self.source()?;
+        let (first, _) = source.client.retry("the source's start", |client| {
+            client.list_offset(MIRRORED, EARLIEST, isolation)
+        })?;
+        let start = start.max(first);
+        let expected = source.read_mirrored(start, end, isolation)?;
         let found = self.read_mirrored(start, end, isolation)?;
         if let Some(at) =
             (0..expected.len().max(found.len())).find(|at| expected.get(*at) != found.get(*at))

@@ -17,4 +17,9 @@ pub(super) fn render(page: &mut Page, metrics: &LinkMetrics) {
     for ((link, topic), lag) in &metrics.lags {
         family.sample(&[("link", link), ("topic", topic)], *lag);
     }
+    let help = "Offsets that the source has deleted before they were copied. Only the first broker has this series.";
+    let family = page.counter("strandline_link_skipped_offsets_total", help);
+    for ((link, topic), count) in &metrics.skipped_offsets {
+        family.sample(&[("link", link), ("topic", topic)], *count);
+    }
 }

@@ -1,43 +1,48 @@
 //! `strandline link`.
 
 mod output;
+mod promote;
+mod verify;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
-use strandline_broker::links::{AccessCopy, LinkPlan, LinkStatus, MirrorStatus, VerifiedTopic};
+use strandline_broker::links::{AccessCopy, LinkPlan, LinkStatus, MirrorStatus, PartitionRepair};
 
 use super::{print, with_spinner};
 use crate::http_get::Pages;
-
-const POLL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Subcommand)]
 pub enum LinkCommand {
     /// Mirrors the matching topics of the source in strandline.link.NAME.bootstrap.servers, now and later.
     Create(Create),
-    /// The lag of each mirror, and the state of each group's offsets. Exits with 1 if a link has a problem.
+    /// The lag of each mirror, the state of each group's offsets, and the objections to a promotion. Exits with 1 if a link has a problem.
     Status {
         /// The default is all links.
         name: Option<String>,
         #[command(flatten)]
         output: Output,
     },
-    /// Compares the records of both clusters at both isolation levels. Exits with 1 at a difference.
-    Verify(Selection),
+    /// Changes which topics and groups a link takes. A mirror that no longer matches stays one.
+    Alter(Alter),
+    /// Compares the records of both clusters at both isolation levels. Exits with 1 at a difference, and if a matching topic is not copied.
+    Verify(verify::Verify),
+    /// Lets the failed partitions of mirrors continue in place. Committed offsets stay.
+    Repair {
+        #[command(flatten)]
+        selection: Selection,
+        /// Only this partition.
+        #[arg(long, requires = "topic")]
+        partition: Option<i32>,
+        /// Otherwise the command only shows the faults, and what their repair would lose.
+        #[arg(long)]
+        execute: bool,
+    },
     /// Stops the copy. The mirrors stay readable.
     Pause(Selection),
     /// Continues the copy, or cancels a promotion.
     Resume(Selection),
-    /// Makes the mirrors writable, once they have all records and committed offsets of a source without producers.
-    Promote {
-        #[command(flatten)]
-        selection: Selection,
-        /// After this time the command fails, and the promotion stays pending.
-        #[arg(long, default_value = "60s", value_parser = crate::values::duration)]
-        timeout: Duration,
-    },
+    /// Switches topics and groups together, or else the whole link, once they have all records and committed offsets of a source without producers.
+    Promote(promote::Promote),
     /// Makes the mirrors writable at once, without the records that they lack, and aborts their open transactions.
     Failover {
         #[command(flatten)]
@@ -92,16 +97,46 @@ pub struct Create {
     /// A regular expression for whole topic names.
     #[arg(long, value_name = "REGEX")]
     topics: String,
-    /// The groups whose committed offsets are copied. The default is all.
-    #[arg(long, value_name = "REGEX")]
-    groups: Option<String>,
+    #[command(flatten)]
+    patterns: Patterns,
     /// A topic setting of the mirrors, instead of the source's. With its own retention, a mirror keeps what the source deletes.
     #[arg(long, value_name = "KEY=VALUE")]
     config: Vec<String>,
-    /// The default is default.replication.factor.
+    /// The default is the source's, as far as this cluster has the brokers, and at least default.replication.factor.
     #[arg(long)]
     replication_factor: Option<i16>,
-    /// Show the topics, their sizes and missing permissions, and change nothing.
+    /// Show the topics, their sizes, missing permissions and other objections, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+#[derive(clap::Args)]
+struct Patterns {
+    /// The topics to leave out although they match.
+    #[arg(long, value_name = "REGEX")]
+    exclude: Option<String>,
+    /// The groups whose committed offsets are copied. A new link takes all.
+    #[arg(long, value_name = "REGEX")]
+    groups: Option<String>,
+    /// The groups to leave out although they match.
+    #[arg(long, value_name = "REGEX")]
+    exclude_groups: Option<String>,
+}
+
+#[derive(clap::Args)]
+#[command(group(clap::ArgGroup::new("change").required(true).multiple(true)
+    .args(["topics", "exclude", "groups", "exclude_groups"])))]
+pub struct Alter {
+    /// The name of the link.
+    name: String,
+    /// A regular expression for whole topic names. Each option replaces the link's pattern, and an empty exclusion excludes nothing.
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    #[command(flatten)]
+    patterns: Patterns,
+    /// Show the topics that would match, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -112,10 +147,7 @@ pub async fn run(command: LinkCommand) -> Result<(), String> {
     match command {
         LinkCommand::Create(arguments) => create(arguments).await,
         LinkCommand::Status { name, output } => {
-            let links: Vec<LinkStatus> = output
-                .pages
-                .call("GET", "/links", &[("name", name.as_deref())])
-                .await?;
+            let links = output.status(name.as_deref()).await?;
             print(&links, output.json, |links| output::links(links))?;
             let has_problem = |link: &&LinkStatus| {
                 !link.problems.is_empty()
@@ -125,38 +157,51 @@ pub async fn run(command: LinkCommand) -> Result<(), String> {
                 Err(format!("link {} has a problem", link.name))
             })
         }
-        LinkCommand::Verify(selection) => {
-            let verifying = selection.post("/links/verify", None);
-            let topics: Vec<VerifiedTopic> =
-                with_spinner("reading both clusters", verifying).await?;
-            print(&topics, selection.output.json, |topics| {
-                output::verification(topics);
+        LinkCommand::Alter(arguments) => {
+            let Alter {
+                name,
+                topics,
+                patterns,
+                dry_run,
+                output,
+            } = &arguments;
+            let parameters = vec![("name", Some(&**name)), ("topics", topics.as_deref())];
+            let done = (!dry_run).then(|| format!("Changed link {name}."));
+            output
+                .plan("/links/patterns", parameters, patterns, done)
+                .await
+        }
+        LinkCommand::Verify(arguments) => verify::run(arguments).await,
+        LinkCommand::Repair {
+            selection,
+            partition,
+            execute,
+        } => {
+            let partition = partition.map(|number| number.to_string());
+            let parameters = [
+                ("name", Some(&*selection.name)),
+                ("topic", selection.topic.as_deref()),
+                ("partition", partition.as_deref()),
+                ("execute", execute.then_some("true")),
+            ];
+            let repairing = selection
+                .output
+                .pages
+                .call("POST", "/links/repair", &parameters);
+            let repairs: Vec<PartitionRepair> = with_spinner("checking", repairing).await?;
+            print(&repairs, selection.output.json, |all| {
+                output::repairs(all, execute)
             })?;
-            let faulty = topics.iter().find(|topic| !topic.faults.is_empty());
-            faulty.map_or(Ok(()), |topic| {
-                Err(format!("{} differs, or was not compared", topic.topic))
+            let left = repairs.iter().find(|one| one.problem.is_some());
+            left.map_or(Ok(()), |one| {
+                Err(format!("{} cannot be repaired", one.topic))
             })
         }
         LinkCommand::Pause(selection) => selection.show(&selection.act("pause").await?),
         LinkCommand::Resume(selection) => selection.show(&selection.act("resume").await?),
-        LinkCommand::Promote { selection, timeout } => {
-            let links = with_spinner("promoting", promote(&selection, timeout)).await?;
-            selection.show(&links)?;
-            let is_whole = |link: &LinkStatus| {
-                link.problems.is_empty()
-                    && link.mirrors.iter().all(|mirror| mirror.state == "promoted")
-            };
-            if selection.topic.is_some() || links.iter().all(is_whole) {
-                Ok(())
-            } else {
-                Err(
-                    "the mirrors are promoted, but the source has more: see the status above"
-                        .into(),
-                )
-            }
-        }
+        LinkCommand::Promote(arguments) => promote::run(arguments).await,
         LinkCommand::Failover { selection, execute } => {
-            let before = selection.status().await?;
+            let before = selection.output.status(Some(&selection.name)).await?;
             if execute {
                 selection.act("failover").await?;
             } else if let Some(topic) = selection
@@ -208,108 +253,64 @@ async fn create(arguments: Create) -> Result<(), String> {
     let factor = arguments
         .replication_factor
         .map(|factor| factor.to_string());
-    let parameters = [
-        ("name", Some(&*arguments.name)),
+    let Create {
+        name,
+        patterns,
+        output,
+        ..
+    } = &arguments;
+    let parameters = vec![
+        ("name", Some(&**name)),
         ("topics", Some(&arguments.topics)),
-        ("groups", arguments.groups.as_deref()),
         ("settings", Some(&settings)),
         ("replication_factor", factor.as_deref()),
-        ("dry_run", arguments.dry_run.then_some("true")),
     ];
-    let plan: LinkPlan = arguments
-        .output
-        .pages
-        .call("POST", "/links", &parameters)
-        .await?;
-    print(&plan, arguments.output.json, |plan| {
-        output::plan(plan);
-        if !arguments.dry_run {
-            println!(
-                "Created link {0}. `strandline link status {0}` shows its progress.",
-                arguments.name
-            );
-        }
-    })?;
-    let blocked = plan
-        .topics
-        .iter()
-        .find(|topic| arguments.dry_run && topic.problem.is_some());
-    blocked.map_or(Ok(()), |topic| {
-        Err(format!("{} cannot be copied", topic.topic))
-    })
+    let done = format!("Created link {name}. `strandline link status {name}` shows its progress.");
+    let done = (!arguments.dry_run).then_some(done);
+    output.plan("/links", parameters, patterns, done).await
 }
 
-async fn promote(selection: &Selection, timeout: Duration) -> Result<Vec<LinkStatus>, String> {
-    let began = Instant::now();
-    selection.output.pages.wait_until_available(timeout).await;
-    let mut links = selection.act("promote").await?;
-    let chosen: Vec<_> = selection
-        .mirrors(&links)
-        .map(|mirror| mirror.topic.clone())
-        .collect();
-    if chosen.is_empty() {
-        return Err(format!("link {} has no mirror", selection.name));
+impl Output {
+    /// Creates or alters a link, and prints `done`. Without that text, it is a dry run.
+    async fn plan<'a>(
+        &self,
+        route: &str,
+        mut parameters: Vec<(&'a str, Option<&'a str>)>,
+        patterns: &'a Patterns,
+        done: Option<String>,
+    ) -> Result<(), String> {
+        parameters.extend([
+            ("exclude", patterns.exclude.as_deref()),
+            ("groups", patterns.groups.as_deref()),
+            ("exclude_groups", patterns.exclude_groups.as_deref()),
+            ("dry_run", done.is_none().then_some("true")),
+        ]);
+        let plan: LinkPlan = self.pages.call("POST", route, &parameters).await?;
+        print(&plan, self.json, |plan| {
+            output::plan(plan);
+            done.iter().for_each(|done| println!("{done}"));
+        })?;
+        let mut topics = plan.topics.iter();
+        let blocked = topics.find(|topic| done.is_none() && topic.problem.is_some());
+        blocked.map_or(Ok(()), |topic| {
+            Err(format!("{} cannot be copied", topic.topic))
+        })
     }
-    loop {
-        let mirrors = selection
-            .mirrors(&links)
-            .filter(|mirror| chosen.contains(&mirror.topic));
-        let pending: Vec<_> = mirrors
-            .filter(|mirror| mirror.state != "promoted")
-            .collect();
-        if pending.is_empty() {
-            return Ok(links);
-        } else if let Some(stopped) = pending.iter().find(|mirror| mirror.state != "promoting") {
-            let reason = stopped.cancellation.as_ref().or(stopped.problem.as_ref());
-            return Err(format!(
-                "{} is {}: {}",
-                stopped.topic,
-                stopped.state,
-                reason.map_or("the promotion was cancelled", |r| r)
-            ));
-        } else if began.elapsed() >= timeout {
-            let reasons = links
-                .iter()
-                .flat_map(|link| link.promotion_obstacle.iter().chain(&link.problems));
-            return Err(format!(
-                "the promotion is still pending, and `strandline link resume {}` cancels it: {}",
-                selection.name,
-                reasons.map(String::as_str).collect::<Vec<_>>().join("; ")
-            ));
-        }
-        tokio::time::sleep(POLL).await;
-        // The promotion goes on while this broker restarts.
-        match selection.status().await {
-            Ok(status) => links = status,
-            Err(error) if began.elapsed() >= timeout => return Err(error),
-            Err(_) => {}
-        }
+
+    async fn status(&self, link: Option<&str>) -> Result<Vec<LinkStatus>, String> {
+        self.pages.call("GET", "/links", &[("name", link)]).await
     }
 }
 
 impl Selection {
-    async fn post<T: DeserializeOwned>(
-        &self,
-        route: &str,
-        action: Option<&str>,
-    ) -> Result<T, String> {
+    async fn act(&self, action: &str) -> Result<Vec<LinkStatus>, String> {
         let parameters = [
             ("name", Some(&*self.name)),
             ("topic", self.topic.as_deref()),
-            ("action", action),
+            ("action", Some(action)),
         ];
-        self.output.pages.call("POST", route, &parameters).await
-    }
-
-    async fn act(&self, action: &str) -> Result<Vec<LinkStatus>, String> {
-        self.post("/links/state", Some(action)).await
-    }
-
-    async fn status(&self) -> Result<Vec<LinkStatus>, String> {
-        self.output
-            .pages
-            .call("GET", "/links", &[("name", Some(&self.name))])
-            .await
+        let pages = &self.output.pages;
+        pages.call("POST", "/links/state", &parameters).await
     }
 
     fn mirrors<'a>(&'a self, links: &'a [LinkStatus]) -> impl Iterator<Item = &'a MirrorStatus> {

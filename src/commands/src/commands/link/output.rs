@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use strandline_broker::links::{AccessCopy, LinkPlan, LinkStatus, MirrorStatus, VerifiedTopic};
+use strandline_broker::links::{
+    AccessCopy, LinkPlan, LinkStatus, MirrorStatus, Objection, PartitionRepair, PromotionPlan,
+    VerifiedTopic,
+};
 
 fn known(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".into(), |value| value.to_string())
 }
 
-fn line(prefix: &str, text: &str) {
+pub(super) fn escaped(text: &str) -> String {
     let escaped = text.chars().map(|c| {
         if c.is_control() {
             c.escape_default().to_string()
@@ -17,7 +20,49 @@ fn line(prefix: &str, text: &str) {
             c.into()
         }
     });
-    println!("{prefix}{}", escaped.collect::<String>());
+    escaped.collect()
+}
+
+fn line(prefix: &str, text: &str) {
+    println!("{prefix}{}", escaped(text));
+}
+
+pub(super) fn objections<'a>(all: impl IntoIterator<Item = &'a Objection>) {
+    for Objection { name, message } in all {
+        line("objection ", &format!("[{name}] {message}"));
+    }
+}
+
+pub(super) fn promotion(plan: &PromotionPlan) {
+    plan.topics.iter().for_each(|topic| line("topic ", topic));
+    plan.groups.iter().for_each(|group| line("group ", group));
+    for Objection { name, message } in &plan.accepted {
+        line("accepted ", &format!("[{name}] {message}"));
+    }
+    objections(&plan.objections);
+    if plan.objections.is_empty() {
+        println!("The check has no objection. Nothing was changed.");
+    }
+}
+
+pub(super) fn repairs(repairs: &[PartitionRepair], is_executed: bool) {
+    for one in repairs {
+        let partition = one.partition.map(|number| format!("-{number}"));
+        let name = format!("{}{}", one.topic, partition.unwrap_or_default());
+        line("", &format!("{name}: {}", one.fault));
+        one.repair.iter().for_each(|text| line("  repair: ", text));
+        one.problem
+            .iter()
+            .for_each(|text| line("  no repair: ", text));
+    }
+    match repairs.iter().filter(|one| one.repair.is_some()).count() {
+        0 if repairs.is_empty() => println!("No partition has failed."),
+        0 => println!("Nothing was changed."),
+        count if is_executed => println!("Repaired {count} partition(s)."),
+        count => println!(
+            "Nothing was changed. --execute repairs {count} partition(s), which cannot be undone."
+        ),
+    }
 }
 
 pub(super) fn plan(plan: &LinkPlan) {
@@ -47,6 +92,11 @@ pub(super) fn plan(plan: &LinkPlan) {
     plan.warnings
         .iter()
         .for_each(|warning| line("warning: ", warning));
+    let is_shown = |one: &&Objection| {
+        let mut topics = plan.topics.iter().filter(|topic| topic.problem.is_some());
+        one.kind() == "missing" && topics.any(|topic| one.subject() == Some(&topic.topic))
+    };
+    objections(plan.objections.iter().filter(|one| !is_shown(one)));
 }
 
 pub(super) fn links(links: &[LinkStatus]) {
@@ -66,8 +116,12 @@ pub(super) fn links(links: &[LinkStatus]) {
         } else {
             ", adds no topics"
         };
+        let except = match &*link.excluded_topics {
+            "" => String::new(),
+            excluded => format!(" except {excluded}"),
+        };
         println!(
-            "link {}: {} of cluster {}{adding}{}",
+            "link {}: {}{except} of cluster {}{adding}{}",
             link.name,
             link.topics,
             link.source_cluster_id,
@@ -78,7 +132,9 @@ pub(super) fn links(links: &[LinkStatus]) {
             "TOPIC", "STATE", "PARTITIONS", "OFFSETS", "LAG"
         );
         for mirror in &link.mirrors {
-            let problem = known(mirror.problem.as_ref().or(mirror.cancellation.as_ref()));
+            let problem = mirror.problem.as_deref().or(mirror.cancellation.as_deref());
+            let problem =
+                known(problem.or(mirror.is_throttled.then_some("throttled by the source")));
             let MirrorStatus {
                 topic,
                 state,
@@ -94,13 +150,28 @@ pub(super) fn links(links: &[LinkStatus]) {
                 ),
             );
         }
+        let skipping = link.mirrors.iter().filter(|one| one.skipped_offsets > 0);
+        let skipped = skipping.clone().map(|one| one.skipped_offsets);
+        if let skipped @ 1.. = skipped.fold(0, i64::saturating_add) {
+            println!(
+                "The source has deleted {skipped} offset(s) of {} topic(s) before they were copied.",
+                skipping.count()
+            );
+        }
         for group in &link.groups {
             line("group ", &format!("{}: {}", group.group, group.state));
         }
         link.promotion_obstacle
             .iter()
             .for_each(|obstacle| line("the promotion waits: ", obstacle));
-        problems(std::slice::from_ref(link));
+        let is_objection =
+            |problem: &&String| link.objections.iter().any(|one| one.message == **problem);
+        let others = link
+            .problems
+            .iter()
+            .filter(|problem| !is_objection(problem));
+        others.for_each(|problem| line("problem: ", problem));
+        objections(&link.objections);
     }
 }
 
@@ -126,11 +197,12 @@ pub(super) fn verification(topics: &[VerifiedTopic]) {
 
 pub(super) fn failover<'a>(mirrors: impl Iterator<Item = &'a MirrorStatus>, is_executed: bool) {
     for mirror in mirrors.filter(|mirror| mirror.state != "promoted") {
-        let lag = mirror.lag.map_or_else(
-            || "an unknown number of".into(),
-            |lag| format!("at least {lag}"),
-        );
-        println!("{} lacks {lag} offset(s) of the source.", mirror.topic);
+        let topic = &mirror.topic;
+        match mirror.lag {
+            None => println!("{topic} lacks an unknown number of offset(s) of the source."),
+            Some(0) => println!("{topic} had every offset when the source was last read."),
+            Some(lag) => println!("{topic} lacks at least {lag} offset(s) of the source."),
+        }
         for partition in &mirror.open_transactions {
             println!(
                 "  Open transactions in partition {partition} are aborted, even if they have committed in others."

@@ -1,0 +1,158 @@
+//! `strandline link promote`.
+
+use std::time::{Duration, Instant};
+
+use strandline_broker::links::{LinkStatus, Objection, PromotionPlan};
+
+use super::{Output, output};
+use crate::commands::{print, with_spinner};
+
+const POLL: Duration = Duration::from_millis(250);
+/// Between two checks, while their objections may pass.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(clap::Args)]
+pub struct Promote {
+    /// The name of the link.
+    name: String,
+    /// A mirror that becomes writable; may be repeated.
+    #[arg(long, value_delimiter = ',')]
+    topic: Vec<String>,
+    /// As --topic, for all mirrors whose whole names match.
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    /// A group that moves with the topics, or alone; may be repeated. The group must stop at the source, and its offsets are no longer copied afterwards.
+    #[arg(long)]
+    group: Vec<String>,
+    /// Go on despite this objection, or despite all of this kind; may be repeated. A failed mirror that is accepted stays behind.
+    #[arg(long, value_name = "OBJECTION")]
+    accept: Vec<String>,
+    /// Show the topics, the groups and the objections, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// After this time the command fails, and the promotion stays pending.
+    #[arg(long, default_value = "60s", value_parser = crate::values::duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    output: Output,
+}
+
+pub(super) async fn run(arguments: Promote) -> Result<(), String> {
+    let Promote {
+        name,
+        output,
+        timeout,
+        ..
+    } = &arguments;
+    let began = Instant::now();
+    output.pages.wait_until_available(*timeout).await;
+    let json = |names: &Vec<String>| serde_json::Value::from(names.clone()).to_string();
+    let lists = [&arguments.topic, &arguments.group, &arguments.accept].map(json);
+    let [topics, groups, accept] = lists.each_ref().map(|list| Some(list.as_str()));
+    let parameters = [
+        ("name", Some(&**name)),
+        ("topics", topics),
+        ("topic_pattern", arguments.topics.as_deref()),
+        ("groups", groups),
+        ("accept", accept),
+        ("dry_run", arguments.dry_run.then_some("true")),
+    ];
+    let plan = loop {
+        let checking = output.pages.call("POST", "/links/promotion", &parameters);
+        let plan: PromotionPlan = with_spinner("checking the source", checking).await?;
+        let may_pass =
+            !plan.objections.is_empty() && plan.objections.iter().all(Objection::may_pass);
+        if !may_pass || arguments.dry_run || began.elapsed() >= *timeout {
+            break plan;
+        }
+        with_spinner(
+            "waiting for groups at the source",
+            tokio::time::sleep(CHECK_INTERVAL),
+        )
+        .await;
+    };
+    if arguments.dry_run || !plan.objections.is_empty() {
+        print(&plan, output.json, output::promotion)?;
+        return plan.objections.first().map_or(Ok(()), |Objection { name, .. }| {
+            let name = output::escaped(name);
+            Err(format!("nothing is promoted: correct each objection, or accept it, as with --accept '{name}'"))
+        });
+    } else if plan.topics.is_empty() && plan.groups.is_empty() {
+        return Err(format!("link {name} has no mirror that can be promoted"));
+    }
+    let ending = async {
+        let mut last = Err(String::new());
+        loop {
+            // The promotion goes on while this broker restarts.
+            match output
+                .status(Some(name))
+                .await
+                .map(|links| (stage(&links, &plan), links))
+            {
+                Ok((Stage::Done, links)) => return Ok(links),
+                Ok((Stage::Cancelled(reason), _)) => return Err(reason),
+                Ok((Stage::Pending(reasons), _)) => last = Ok(reasons),
+                Err(error) => last = last.or(Err(error)),
+            }
+            if began.elapsed() >= *timeout {
+                return Err(format!(
+                    "the promotion is still pending, and `strandline link resume {name}` cancels it: {}",
+                    last?
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let links = with_spinner("promoting", ending).await?;
+    print(&links, output.json, |links| output::links(links))?;
+    let is_part =
+        !arguments.topic.is_empty() || arguments.topics.is_some() || !plan.groups.is_empty();
+    if is_part || links.iter().all(|link| is_whole(link, &arguments.accept)) {
+        Ok(())
+    } else {
+        Err("the mirrors are promoted, but the source has more: see the status above".into())
+    }
+}
+
+enum Stage {
+    Done,
+    Cancelled(String),
+    Pending(String),
+}
+
+fn stage(links: &[LinkStatus], plan: &PromotionPlan) -> Stage {
+    let mirrors = links.iter().flat_map(|link| &link.mirrors);
+    let pending = mirrors.filter(|one| plan.topics.contains(&one.topic) && one.state != "promoted");
+    if let Some(stopped) = pending.clone().find(|mirror| mirror.state != "promoting") {
+        let reason = stopped.cancellation.as_ref().or(stopped.problem.as_ref());
+        let reason = reason.map_or("the promotion was cancelled", String::as_str);
+        return Stage::Cancelled(format!("{} is {}: {reason}", stopped.topic, stopped.state));
+    }
+    let has = |of: fn(&LinkStatus) -> &Vec<String>, group| {
+        links.iter().any(|link| of(link).contains(group))
+    };
+    let mut groups = plan
+        .groups
+        .iter()
+        .filter(|group| !has(|link| &link.promoted_groups, group))
+        .peekable();
+    let is_done = pending.count() == 0 && groups.peek().is_none();
+    if let Some(group) = groups.find(|group| !has(|link| &link.promoting_groups, group)) {
+        return Stage::Cancelled(format!("the promotion of group {group} was cancelled"));
+    } else if is_done {
+        return Stage::Done;
+    }
+    let reasons = links
+        .iter()
+        .flat_map(|link| link.promotion_obstacle.iter().chain(&link.problems));
+    Stage::Pending(reasons.map(String::as_str).collect::<Vec<_>>().join("; "))
+}
+
+/// Whether the link has left nothing behind that the operator has not accepted.
+fn is_whole(link: &LinkStatus, accepted: &[String]) -> bool {
+    let accepted = || link.objections.iter().filter(|one| one.is_among(accepted));
+    let mut problems = link.problems.iter();
+    let mut left = link.mirrors.iter().filter(|one| one.state != "promoted");
+    problems.all(|problem| accepted().any(|one| one.message == *problem))
+        && left.all(|mirror| accepted().any(|one| one.name == format!("failed:{}", mirror.topic)))
+}

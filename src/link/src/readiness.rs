@@ -1,0 +1,252 @@
+//! The one check of whether a link may be promoted. It starts from the topics and groups of the
+//! source, so it also finds what was never copied. Pure.
+//!
+//! An objection needs a decision. Whatever passes by waiting, such as lag, is in `promotion.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use minicbor::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION};
+use strandline_metadata::link::{GroupMove, Link, Mirror};
+
+use crate::durability::replicas_of;
+use crate::report::shortened_line;
+use crate::selection::Selection;
+use crate::source::SourceMetadata;
+use crate::survey::{Hidden, SourceGroup, SourceGroups};
+use crate::sync::mirrors;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[doc(hidden)]
+pub struct Objection {
+    /// A kind, and after a colon the topic or the group, if it concerns only one.
+    #[n(0)]
+    pub name: String,
+    #[n(1)]
+    pub message: String,
+}
+
+/// The topics and groups that are to switch.
+#[derive(Default)]
+pub(crate) struct Scope {
+    pub topics: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+}
+
+pub(crate) struct Readiness<'a> {
+    pub image: &'a ClusterImage,
+    pub link: &'a Link,
+    pub selection: &'a Selection,
+    pub metadata: &'a SourceMetadata,
+    /// By topic, the reason why an attempt to add its mirror has failed.
+    pub rejected: &'a BTreeMap<String, String>,
+}
+
+impl Objection {
+    fn new(kind: &str, subject: &str, message: String) -> Self {
+        Self {
+            name: format!("{kind}:{subject}"),
+            message: shortened_line(message),
+        }
+    }
+
+    fn of_link(name: &str, message: &str) -> Self {
+        Self {
+            name: name.into(),
+            message: shortened_line(message.into()),
+        }
+    }
+
+    pub(crate) fn unchecked(message: &str) -> Self {
+        Self::of_link("unchecked", message)
+    }
+
+    pub fn kind(&self) -> &str {
+        self.name.split(':').next().unwrap_or_default()
+    }
+
+    pub fn subject(&self) -> Option<&str> {
+        Some(self.name.split_once(':')?.1)
+    }
+
+    /// Whether the subject is a topic whose records are not copied.
+    pub fn concerns_records(&self) -> bool {
+        ["failed", "missing"].contains(&self.kind())
+    }
+
+    /// Whether the subject is a group.
+    pub fn concerns_group(&self) -> bool {
+        ["partial", "active", "unchecked"].contains(&self.kind())
+    }
+
+    /// Whether the next check may not find it, although nobody decides anything.
+    pub fn may_pass(&self) -> bool {
+        ["active", "unchecked"].contains(&self.kind())
+    }
+
+    /// An operator accepts one objection by its name, or all of a kind.
+    pub fn is_among(&self, accepted: &[String]) -> bool {
+        accepted
+            .iter()
+            .any(|one| *one == self.name || one == self.kind())
+    }
+}
+
+/// The topics of the source that a group reads, and whose offsets no link copies.
+pub(crate) fn topics_outside<'a>(
+    image: &ClusterImage,
+    metadata: &SourceMetadata,
+    group: &'a SourceGroup,
+) -> Option<String> {
+    let is_mirror = |name: &str| image.topic(name).and_then(|t| image.links().mirror(t.id));
+    let mut outside: BTreeSet<&'a str> = group.topics();
+    outside.retain(|name| metadata.topics.contains_key(*name) && is_mirror(name).is_none());
+    let first = outside.first()?;
+    Some(match outside.len() - 1 {
+        0 => (*first).to_owned(),
+        more => format!("{first} and {more} more topic(s)"),
+    })
+}
+
+impl Readiness<'_> {
+    /// The objections to a promotion of `scope`, or of the whole link.
+    pub fn objections(
+        &self,
+        groups: &Result<SourceGroups, String>,
+        hidden: Hidden,
+        scope: Option<&Scope>,
+    ) -> Vec<Objection> {
+        let mut objections = self.of_topics();
+        if let Some(scope) = scope {
+            let named = scope
+                .groups
+                .iter()
+                .filter_map(|name| groups.as_ref().ok()?.get(name));
+            let read: BTreeSet<_> = named.flat_map(SourceGroup::topics).collect();
+            objections.retain(|objection| {
+                let topic = objection.subject().unwrap_or_default();
+                scope.topics.contains(topic) || objection.kind() == "failed" && read.contains(topic)
+            });
+        }
+        let mirrors = mirrors(self.image, &self.link.name);
+        if !mirrors.is_empty() && mirrors.iter().all(|(mirror, _)| !mirror.is_read_only()) {
+            return objections;
+        }
+        match groups {
+            Ok(groups) => {
+                let of_group = |(name, group)| self.of_group(name, group, scope);
+                let groups = groups.iter().map(|(name, group)| (name.as_str(), group));
+                objections.extend(groups.flat_map(of_group));
+            }
+            Err(problem) => {
+                let message = format!("the groups cannot be listed: {problem}");
+                objections.push(Objection::unchecked(&message));
+            }
+        }
+        objections.extend(self.of_link(hidden, scope));
+        objections
+    }
+
+    /// Of all matching topics of the source, and of all mirrors.
+    pub fn of_topics(&self) -> Vec<Objection> {
+        let mut objections = Vec::new();
+        for name in self.metadata.topics.keys() {
+            let is_expected =
+                self.selection.matches_topic(name) && !self.link.promoted.contains(name);
+            if is_expected && self.mirror(name).is_none() {
+                let message = format!("{name} matches, but is not copied: {}", self.lack(name));
+                objections.push(Objection::new("missing", name, message));
+            }
+        }
+        let mut mirrors = mirrors(self.image, &self.link.name);
+        mirrors.retain(|(mirror, _)| mirror.is_read_only());
+        mirrors.sort_by_key(|(_, topic)| &topic.name);
+        for (mirror, topic) in mirrors {
+            let name = &*topic.name;
+            let source = self.metadata.topic(name).ok();
+            if let Some(reason) = mirror.failure().or_else(|| source?.replaces(mirror)) {
+                let message = format!("{name} has failed: {reason}");
+                objections.push(Objection::new("failed", name, message));
+            }
+            let (theirs, own) = (source.map_or(0, |one| one.replicas), replicas_of(topic));
+            if self.link.replication_factor == -1 && own < theirs {
+                let message =
+                    format!("{name} has {own} replica(s) here, and {theirs} at the source");
+                objections.push(Objection::new("replication", name, message));
+            }
+        }
+        objections
+    }
+
+    fn mirror(&self, topic: &str) -> Option<&Mirror> {
+        let mirror = self.image.links().mirror(self.image.topic(topic)?.id)?;
+        (mirror.link == self.link.name).then_some(mirror)
+    }
+
+    /// The reason why a matching topic has no mirror.
+    fn lack(&self, name: &str) -> &str {
+        if !self.selection.takes_topic(name) {
+            "its name begins with two underscores; `link alter --topics` includes such names"
+        } else if self.image.topic(name).is_some() {
+            "a topic with this name exists in this cluster"
+        } else if !self.link.adds_topics {
+            "the link is paused or promoted"
+        } else {
+            self.rejected.get(name).map_or("it is new", String::as_str)
+        }
+    }
+
+    fn of_group(&self, name: &str, group: &SourceGroup, scope: Option<&Scope>) -> Vec<Objection> {
+        if let Err(error) = &group.offsets {
+            let message = format!("the offsets of group {name} cannot be read: {error}");
+            return vec![Objection::new("unchecked", name, message)];
+        }
+        let is_named = scope.is_some_and(|scope| scope.groups.contains(name));
+        let switches = |topic: &&str| {
+            self.mirror(topic).is_some_and(Mirror::is_read_only)
+                && scope.is_none_or(|scope| scope.topics.contains(*topic))
+        };
+        let switching = group.topics().into_iter().find(switches);
+        let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
+        let mut objections = Vec::new();
+        if let Some(outside) = topics_outside(self.image, self.metadata, group)
+            && (is_named || switching.is_some() && !has_moved)
+        {
+            let message = format!("group {name} also reads {outside}, which no link copies");
+            objections.push(Objection::new("partial", name, message));
+        }
+        if let Some(topic) = switching.filter(|_| scope.is_some() && !is_named)
+            && group.listed.may_have_members
+        {
+            let message = format!(
+                "group {name} still reads {topic} at the source, and would get no more records; move it first, or add it with --group"
+            );
+            objections.push(Objection::new("active", name, message));
+        }
+        objections
+    }
+
+    fn of_link(&self, hidden: Hidden, scope: Option<&Scope>) -> impl Iterator<Item = Objection> {
+        let all = [
+            (
+                hidden.topics && scope.is_none(),
+                "hidden-topics",
+                "the link's user may not describe all topics, so some that match may be missing",
+            ),
+            (
+                hidden.groups,
+                "hidden-groups",
+                "the link's user may not describe all groups, so their offsets may be missing",
+            ),
+            (
+                self.image.feature_level(STRANDLINE_VERSION) < LEVEL_5,
+                "producer-ids",
+                "below level 5, a producer of the source that is not restarted can lose records here",
+            ),
+        ];
+        let found = all.into_iter().filter(|(applies, ..)| *applies);
+        found.map(|(_, name, message)| Objection::of_link(name, message))
+    }
+}

@@ -1,0 +1,147 @@
+//! An operator's request for a promotion. It begins only if the readiness check, on fresh data of
+//! the source, has no objection that the operator has not accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::link::{LinkAction, LinkCommand};
+
+use crate::readiness::{Objection, Readiness, Scope};
+use crate::selection::{Selection, compile};
+use crate::source::{Source, describe};
+use crate::survey::SourceGroups;
+use crate::sync::mirrors;
+use crate::{LinkError, Links};
+
+/// Without topics, a pattern or groups, the whole link is meant.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct PromotionRequest {
+    pub topics: Vec<String>,
+    pub topic_pattern: Option<String>,
+    pub groups: Vec<String>,
+    /// The names or kinds of objections.
+    pub accepted: Vec<String>,
+    pub is_dry_run: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct PromotionPlan {
+    pub topics: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    /// If there is one, nothing was changed.
+    pub objections: Vec<Objection>,
+    pub accepted: Vec<Objection>,
+}
+
+impl PromotionRequest {
+    fn scope(&self, image: &ClusterImage, link: &str) -> Result<Option<Scope>, LinkError> {
+        let mirrors = mirrors(image, link);
+        let names: BTreeSet<_> = mirrors.iter().map(|(_, topic)| &*topic.name).collect();
+        if let Some(other) = self.topics.iter().find(|one| !names.contains(one.as_str())) {
+            return Err(LinkError::NoMirror(other.clone(), link.into()));
+        }
+        let mut topics: BTreeSet<_> = self.topics.iter().cloned().collect();
+        if let Some(text) = &self.topic_pattern {
+            let pattern = compile(text)?;
+            let mut matching = names
+                .iter()
+                .filter(|name| pattern.is_match(name))
+                .peekable();
+            if matching.peek().is_none() {
+                return Err(LinkError::NoMirror(text.clone(), link.into()));
+            }
+            topics.extend(matching.map(|name| (*name).to_owned()));
+        }
+        let groups: BTreeSet<_> = self.groups.iter().cloned().collect();
+        Ok((!topics.is_empty() || !groups.is_empty()).then_some(Scope { topics, groups }))
+    }
+}
+
+/// A misspelt group would be reported as moved, while the real one goes on at the source.
+fn check_known(
+    image: &ClusterImage,
+    link: &str,
+    named: &BTreeSet<String>,
+    groups: &SourceGroups,
+) -> Result<(), LinkError> {
+    let is_mirror = |topic: &&str| {
+        let mirror = image.topic(topic).and_then(|t| image.links().mirror(t.id));
+        mirror.is_some_and(|mirror| mirror.link == link)
+    };
+    let is_known = |name: &&String| {
+        let group = groups.get(*name);
+        group.is_some_and(|group| group.offsets.is_err() || group.topics().iter().any(is_mirror))
+    };
+    named.iter().find(|name| !is_known(name)).map_or(Ok(()), |name| {
+        Err(LinkError::Invalid(format!(
+            "link {link} copies no offset of group {name}: the group has none in a mirror, or does not match the link's pattern"
+        )))
+    })
+}
+
+impl Links {
+    /// The promotion goes on after this has returned.
+    #[doc(hidden)]
+    pub async fn promote(
+        &self,
+        name: &str,
+        request: &PromotionRequest,
+    ) -> Result<PromotionPlan, LinkError> {
+        let link = self.link(name)?;
+        let scope = request.scope(&self.image(), name)?;
+        let selection = Selection::of(&link)?;
+        let source = Source::open(&self.node, &link).await;
+        let source = source.map_err(LinkError::Invalid)?;
+        let metadata = source.metadata(None).await.map_err(LinkError::Source)?;
+        let (groups, hidden) = tokio::join!(source.groups(&selection), source.hidden());
+        let hidden = hidden.map_err(|error| LinkError::Source(describe(error)))?;
+        let (image, link) = (self.image(), self.link(name)?);
+        if let Some((scope, groups)) = scope.as_ref().zip(groups.as_ref().ok()) {
+            check_known(&image, name, &scope.groups, groups)?;
+        }
+        let readiness = Readiness {
+            image: &image,
+            link: &link,
+            selection: &selection,
+            metadata: &metadata,
+            rejected: &BTreeMap::new(),
+        };
+        let found = readiness.objections(&groups, hidden, scope.as_ref());
+        let (accepted, objections): (Vec<_>, Vec<_>) = found
+            .into_iter()
+            .partition(|one| one.is_among(&request.accepted));
+
+        let failed = accepted.iter().filter(|one| one.kind() == "failed");
+        let failed: BTreeSet<_> = failed.filter_map(Objection::subject).collect();
+        let is_whole = scope.is_none() && failed.is_empty();
+        let Scope { mut topics, groups } = scope.unwrap_or_else(|| {
+            let all = mirrors(&image, name).into_iter();
+            Scope {
+                topics: all.map(|(_, topic)| topic.name.to_string()).collect(),
+                groups: BTreeSet::new(),
+            }
+        });
+        topics.retain(|topic| !failed.contains(topic.as_str()));
+        // Level 4 has the first two forms.
+        let command = if is_whole {
+            LinkCommand::Act(LinkAction::Promote, name.into(), None)
+        } else if topics.len() == 1 && groups.is_empty() {
+            LinkCommand::Act(LinkAction::Promote, name.into(), topics.first().cloned())
+        } else {
+            LinkCommand::PromoteTogether(name.into(), topics.clone(), groups.clone())
+        };
+        self.check_level(&command)?;
+        if objections.is_empty() && !request.is_dry_run {
+            self.commit(command).await?;
+        }
+        Ok(PromotionPlan {
+            topics,
+            groups,
+            objections,
+            accepted,
+        })
+    }
+}

@@ -1,0 +1,107 @@
+//! Topics and groups that move together, while the link goes on for the rest.
+
+use super::groups::{commit, is_at, join, linked};
+use super::*;
+
+const WAVE: &str = "/links/promotion?name=old&topics=[%22b%22]&groups=[%22g%22]";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_moves_with_its_output_reads_on_in_a_mirror_and_moves_again_after_a_return() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    rejects(
+        &target,
+        &format!("POST {}", WAVE.replace("%22g", "%22typo")),
+        "no offset of group typo",
+    )
+    .await;
+    commit(&source, "a", 90).await;
+    post(&target, WAVE).await;
+    // The service's input is still written at the source, which must not cancel the promotion.
+    produce(&mut source.client().await, "a", 10, 20).await;
+    shows(&http, "/groups/0/state", "moved").await;
+    is_at(&target, "a", 90).await;
+    let (_, links) = request(&http, "GET /links", "").await;
+    let states = [0, 1].map(|index| links[0]["mirrors"][index]["state"].clone());
+    assert_eq!(states, ["active", "promoted"]);
+    produce(&mut target.client().await, "b", 10, 20).await;
+    becomes_equal(&source.address(), &target.address(), "a").await;
+
+    commit(&target, "a", 95).await;
+    commit(&source, "a", 105).await;
+    commit(&source, "b", 100).await;
+    shows(
+        &http,
+        "/groups/0/state",
+        "with lower offsets than at the source",
+    )
+    .await;
+    is_at(&target, "a", 95).await;
+    is_at(&target, "b", 80).await;
+    post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
+    shows(&http, "/promoted_groups", "g").await;
+    is_at(&target, "a", 105).await;
+    is_at(&target, "b", 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_group_is_neither_left_behind_nor_moved_and_a_write_cancels_all() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    join(&source).await;
+    rejects(
+        &target,
+        "POST /links/state?name=old&action=promote&topic=b",
+        "active:g",
+    )
+    .await;
+    post(&target, WAVE).await;
+    shows(
+        &http,
+        "/promotion_obstacle",
+        "still has members at the source",
+    )
+    .await;
+    produce(&mut source.client().await, "b", 10, 20).await;
+    shows(
+        &http,
+        "/mirrors/1/cancellation",
+        "producers still write to b-0",
+    )
+    .await;
+    let (_, links) = request(&http, "GET /links", "").await;
+    let groups = json!([links[0]["promoting_groups"], links[0]["promoted_groups"]]);
+    assert_eq!(groups, json!([[], []]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_has_read_here_does_not_get_old_offsets_after_a_new_copy() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    commit(&target, "a", 100).await;
+    shows(&http, "/groups/0/state", "ahead").await;
+    delete_topic(&target.address(), "a").await;
+    becomes_equal(&source.address(), &target.address(), "a").await;
+    shows(&http, "/groups/0/state", "lost").await;
+    shows(&http, "/problems", "group g has read in this cluster").await;
+    let cluster = Cluster::new(&target.address(), ClientOptions::default());
+    let offsets = committed(&cluster, "g", None).await.unwrap();
+    assert!(!offsets.contains_key(&("a".into(), 0)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_clusters_give_out_different_producer_ids_and_none_that_kafka_reaches() {
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let broker = TestBroker::start(&[]).await;
+        let cluster = Cluster::new(&broker.address(), ClientOptions::default());
+        let request = m::InitProducerIdRequest::default().with_transactional_id(None);
+        let response = cluster.call_any("test", &request).await.unwrap();
+        ids.push(response.producer_id.0);
+    }
+    assert!(ids[0].abs_diff(ids[1]) >= 1 << 20, "{ids:?}");
+    assert!(
+        ids.iter().all(|id| (1 << 48..1 << 53).contains(id)),
+        "{ids:?}"
+    );
+}
