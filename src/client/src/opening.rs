@@ -30,9 +30,8 @@ pub(crate) async fn open(
     let mut codec = Codec::new(address);
     let stream = strandline_net::connect(address, limit).await;
     let stream = stream.map_err(|source| codec.failed(source))?;
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let securing = async {
-        match security.secure(stream, host).await {
+        match security.secure(stream, host_of(address)).await {
             Ok(stream) => authenticate(stream, address, security).await,
             // Another attempt would end the same.
             Err(source) if source.kind() == io::ErrorKind::InvalidData => {
@@ -57,10 +56,14 @@ pub async fn authenticate(
 ) -> Result<(Stream, Option<Instant>), ClientError> {
     let codec = Codec::new(address);
     let mut login = Login { codec, stream };
-    let lifetime = login.log_in(security).await?;
+    let lifetime = login.log_in(security, host_of(address)).await?;
     let replace_at = lifetime
         .and_then(|lifetime| Instant::now().checked_add(lifetime.saturating_sub(lifetime / SPARE)));
     Ok((login.stream, replace_at))
+}
+
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
 struct Login {
@@ -70,8 +73,12 @@ struct Login {
 
 impl Login {
     /// Proves who this client is, where the protocol asks for it; gives the time that the login counts for, if it ends.
-    async fn log_in(&mut self, security: &ClientSecurity) -> Result<Option<Duration>, ClientError> {
-        let login = security.login().await;
+    async fn log_in(
+        &mut self,
+        security: &ClientSecurity,
+        host: &str,
+    ) -> Result<Option<Duration>, ClientError> {
+        let login = security.login_at(host).await;
         let login = login.map_err(|reason| self.codec.rejected(format!("no token: {reason}")))?;
         let Some((mechanism, login)) = login else {
             return Ok(None);

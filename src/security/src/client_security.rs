@@ -10,6 +10,7 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 
 use crate::jaas::{JAAS_LOCATION, JaasConfig, JaasFile};
+use crate::msk_iam::{self, IamOptions, IamSigner};
 use crate::protocol::SecurityProtocol;
 use crate::sasl::Mechanism;
 use crate::sasl::client::Login;
@@ -31,6 +32,7 @@ pub struct ClientSecurity {
 enum LoginSource {
     Known(Login),
     Token(Arc<TokenSource>),
+    Iam(Arc<IamSigner>),
 }
 
 impl PartialEq for LoginSource {
@@ -38,6 +40,7 @@ impl PartialEq for LoginSource {
         match (self, other) {
             (Self::Known(own), Self::Known(other)) => own == other,
             (Self::Token(own), Self::Token(other)) => own.request == other.request,
+            (Self::Iam(own), Self::Iam(other)) => own.options == other.options,
             _ => false,
         }
     }
@@ -83,13 +86,20 @@ impl ClientSecurity {
         }
         let login = if protocol.has_sasl() {
             let name = properties(mechanism_key).unwrap_or_default();
+            let is_iam = name.trim() == msk_iam::MECHANISM;
             let mechanism = Mechanism::from_name(name.trim());
+            let mechanism = mechanism.or(is_iam.then_some(Mechanism::Bearer));
             let mechanism = mechanism.ok_or_else(|| ClientSecurityError::Mechanism {
                 property: mechanism_key.to_owned(),
                 value: name,
             })?;
             let config = jaas(properties, mechanism)?;
             let login = match mechanism {
+                Mechanism::Bearer
+                    if is_iam || msk_iam::is_selected(properties, config.as_ref()) =>
+                {
+                    LoginSource::Iam(Arc::new(IamSigner::new(IamOptions::read(config.as_ref())?)))
+                }
                 Mechanism::Bearer => LoginSource::Token(Arc::new(TokenSource::new(token_request(
                     properties, config,
                 )?))),
@@ -125,16 +135,24 @@ impl ClientSecurity {
 
     /// The mechanism and the user of SASL, where the protocol has it. A token may have to be fetched; `Err` says why there is none.
     pub async fn login(&self) -> Result<Option<(Mechanism, Login)>, String> {
+        self.login_at("").await
+    }
+
+    /// As [`Self::login`], for the broker at `host`, whose name may have the region of an IAM token.
+    #[doc(hidden)]
+    pub async fn login_at(&self, host: &str) -> Result<Option<(Mechanism, Login)>, String> {
         let Some((mechanism, source)) = &self.login else {
             return Ok(None);
         };
-        let login = match source {
-            LoginSource::Known(login) => login.clone(),
-            LoginSource::Token(source) => Login {
-                user: String::new(),
-                password: source.token().await?,
-                by_delegation_token: false,
-            },
+        let token = match source {
+            LoginSource::Known(login) => return Ok(Some((*mechanism, login.clone()))),
+            LoginSource::Token(source) => source.token().await?,
+            LoginSource::Iam(signer) => signer.token(host).await.map_err(|e| e.to_string())?,
+        };
+        let login = Login {
+            user: String::new(),
+            password: token,
+            by_delegation_token: false,
         };
         Ok(Some((*mechanism, login)))
     }

@@ -9,6 +9,7 @@ mod files;
 pub mod http;
 pub mod jaas;
 mod links;
+mod msk_iam;
 mod principal;
 mod protocol;
 pub mod references;
