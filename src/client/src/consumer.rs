@@ -439,7 +439,8 @@ impl Consumer {
             }
         }
         for (leader, keys) in to_find {
-            let found = list_offsets_of(&self.cluster, leader, &keys).await;
+            let isolation = crate::offsets::Isolation::ReadUncommitted;
+            let found = list_offsets_of(&self.cluster, leader, &keys, isolation).await;
             for (key, _) in &keys {
                 let position = self.positions.get_mut(key).expect("it is asked for");
                 let known = found.as_ref().ok().and_then(|f| f.get(key));

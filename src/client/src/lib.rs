@@ -19,6 +19,7 @@ mod membership;
 mod mirrored;
 mod offsets;
 mod opening;
+mod partition_reader;
 mod partitioner;
 mod producer;
 mod share_consumer;
@@ -34,9 +35,15 @@ pub use error::NEEDS_TLS;
 pub use error::{ClientError, check};
 pub use group_member::{GroupOptions, GroupProtocol};
 pub use group_protocol::{decode_assigned_topics, decode_assignment};
+#[doc(hidden)]
+pub use mirrored::has_records_in;
 pub use mirrored::{Mirrored, mirrored_position};
+#[doc(hidden)]
+pub use offsets::Isolation;
 pub use offsets::{CommittedOffset, Key, commit_offsets, committed, list_offsets};
 pub use opening::authenticate;
+#[doc(hidden)]
+pub use partition_reader::PartitionReader;
 pub use partitioner::{murmur2, partition_of_key};
 pub use producer::{Acks, Delivery, GroupMetadata, Producer, ProducerOptions, TransactionPhase};
 pub use share_consumer::{Acquired, ShareConsumer};

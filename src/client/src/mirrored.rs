@@ -1,25 +1,24 @@
 //! Where a position in a partition is in a mirror of that partition: the same records in the same order, under other offsets.
 //!
 //! Offsets differ where the mirror began later, or where transactions left gaps. Keys, values, headers and timestamps do not,
-//! so a position is looked up by the record that stands there.
+//! so a position is looked up by the record that stands there. MirrorMaker leaves out aborted records, so
+//! only committed records are used, unless the group has read into an open transaction.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::Record;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 
 use crate::cluster::Cluster;
-use crate::consumer::{Consumer, ConsumerOptions, OffsetReset};
 use crate::error::ClientError;
-use crate::offsets::{Key, list_offsets};
+use crate::offsets::{Isolation, Key, list_offsets_with};
+use crate::partition_reader::PartitionReader;
 
-/// How far before a position the last record is looked for, where none stands behind it: markers of transactions may be there.
-const LOOK_BACK: i64 = 1000;
-/// A partition that gives nothing for so long has come to its end.
-const SILENCE: Duration = Duration::from_secs(3);
+/// Retention may delete a segment during a look-up, which then begins again.
+const ATTEMPTS: usize = 5;
 
 /// Where a position is in the mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,71 +39,88 @@ pub async fn mirrored_position(
     to: &Arc<Cluster>,
     mirror: &Key,
 ) -> Result<Mirrored, ClientError> {
-    let (start, end) = bounds(from, key).await?;
-    let (mirror_start, mirror_end) = bounds(to, mirror).await?;
-    if mirror_start == mirror_end && start == end {
-        return Ok(Mirrored::At(mirror_end));
+    let mut attempt = 1;
+    loop {
+        let mut source = Log::open(from, key, Isolation::ReadCommitted).await?;
+        if position > source.offsets.end {
+            source = Log::open(from, key, Isolation::ReadUncommitted).await?;
+        }
+        let target = Log::open(to, mirror, source.isolation).await?;
+        match look_up(&source, position, &target).await {
+            Err(error)
+                if error.code() == Some(ErrorCode::OffsetOutOfRange) && attempt < ATTEMPTS =>
+            {
+                attempt += 1;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Whether a committed record may be in the range. If not, a consumer reads the same from both ends.
+#[doc(hidden)]
+pub async fn has_records_in(
+    cluster: &Arc<Cluster>,
+    key: &Key,
+    range: Range<i64>,
+) -> Result<bool, ClientError> {
+    let log = Log::open(cluster, key, Isolation::ReadCommitted).await?;
+    log.has_records_in(range).await
+}
+
+async fn look_up(
+    source: &Log<'_>,
+    position: i64,
+    target: &Log<'_>,
+) -> Result<Mirrored, ClientError> {
+    let Range { start, end } = source.offsets;
+    // Retention has emptied the mirror, at the very offset of the group or on both sides.
+    if target.offsets.is_empty() && (start == end || position > 0 && position == target.offsets.end)
+    {
+        return Ok(Mirrored::At(target.offsets.end));
     }
     let position = position.max(start);
-    let next = Reader::new(from, key, position, end).next().await?;
-    if let Some(next) = &next
-        && let Some(offset) = find(from, key, next, to, mirror, mirror_end).await?
-    {
-        return Ok(Mirrored::At(offset));
-    }
-    let mut before = Reader::new(from, key, start.max(position - LOOK_BACK), position);
-    let mut last = None;
-    while let Some(record) = before.next().await? {
-        last = Some(record);
-    }
-    match last {
-        Some(last) => {
-            let found = find(from, key, &last, to, mirror, mirror_end).await?;
-            Ok(found.map_or(Mirrored::NotThere, |offset| Mirrored::At(offset + 1)))
+    let next = source.read(position..end).next().await?;
+    let mut found = match &next {
+        Some(next) => find(source, next, target).await?,
+        None => None,
+    };
+    if found.is_none() {
+        let before = start..position.min(end);
+        match PartitionReader::last(source.cluster, source.key, before, source.isolation).await? {
+            Some(last) => found = find(source, &last, target).await?.map(|offset| offset + 1),
+            None if next.is_none() => return Ok(Mirrored::NothingLeft),
+            None => {}
         }
-        None if next.is_some() => Ok(Mirrored::NotThere),
-        None => Ok(Mirrored::NothingLeft),
     }
-}
-
-async fn offset_for(cluster: &Cluster, key: &Key, timestamp: i64) -> Result<i64, ClientError> {
-    let asked = BTreeSet::from([key.clone()]);
-    let found = list_offsets(cluster, &asked, timestamp).await?;
-    let known = found.get(key).map(|(offset, _)| *offset);
-    known.ok_or_else(|| ClientError::Broker {
-        what: format!("{}-{}", key.0, key.1),
-        code: ErrorCode::UnknownTopicOrPartition,
-        message: None,
-    })
-}
-
-async fn bounds(cluster: &Cluster, key: &Key) -> Result<(i64, i64), ClientError> {
-    let start = offset_for(cluster, key, EARLIEST).await?;
-    Ok((start, offset_for(cluster, key, LATEST).await?))
+    let Some(found) = found else {
+        return Ok(Mirrored::NotThere);
+    };
+    // A link's mirror has the same offsets, and the group keeps its own among the markers.
+    let between = found.min(position)..found.max(position);
+    let differs = target.has_records_in(between).await?;
+    Ok(Mirrored::At(if differs { found } else { position }))
 }
 
 /// The mirror's offset of a record: of those that are equal to it, the one with as many before it.
 async fn find(
-    from: &Arc<Cluster>,
-    key: &Key,
+    source: &Log<'_>,
     record: &Record,
-    to: &Arc<Cluster>,
-    mirror: &Key,
-    mirror_end: i64,
+    target: &Log<'_>,
 ) -> Result<Option<i64>, ClientError> {
-    let first = offset_for(from, key, record.timestamp).await?;
+    let first = source.offset_for(record.timestamp).await?;
     let mut before = 0;
     if first >= 0 {
-        let mut earlier = Reader::new(from, key, first, record.offset);
+        let mut earlier = source.read(first..record.offset);
         while let Some(other) = earlier.next().await? {
             before += u64::from(is_same(&other, record));
         }
     }
-    let first = offset_for(to, mirror, record.timestamp).await?;
+    let first = target.offset_for(record.timestamp).await?;
     if first < 0 {
         return Ok(None);
     }
-    let mut there = Reader::new(to, mirror, first, mirror_end);
+    let mut there = target.read(first..target.offsets.end);
     while let Some(other) = there.next().await? {
         if is_same(&other, record) {
             if before == 0 {
@@ -120,45 +136,50 @@ fn is_same(a: &Record, b: &Record) -> bool {
     a.timestamp == b.timestamp && a.key == b.key && a.value == b.value && a.headers == b.headers
 }
 
-/// The records of a partition from one offset up to another.
-struct Reader {
-    consumer: Consumer,
-    ready: VecDeque<Record>,
-    next: i64,
-    end: i64,
+/// One side's partition, with the offsets that were readable when the look-up began.
+struct Log<'a> {
+    cluster: &'a Arc<Cluster>,
+    key: &'a Key,
+    isolation: Isolation,
+    offsets: Range<i64>,
 }
 
-impl Reader {
-    fn new(cluster: &Arc<Cluster>, (topic, partition): &Key, from: i64, end: i64) -> Self {
-        let options = ConsumerOptions {
-            reset: OffsetReset::None,
-            // The records exist; a fetch that waits at the end of the log would hold up the next request.
-            max_wait: Duration::from_millis(10),
-            ..ConsumerOptions::default()
+impl<'a> Log<'a> {
+    async fn open(
+        cluster: &'a Arc<Cluster>,
+        key: &'a Key,
+        isolation: Isolation,
+    ) -> Result<Self, ClientError> {
+        let mut log = Self {
+            cluster,
+            key,
+            isolation,
+            offsets: 0..0,
         };
-        let consumer = Consumer::assign(
-            cluster.clone(),
-            topic,
-            *partition,
-            Some(from),
-            EARLIEST,
-            options,
-        );
-        Self {
-            consumer,
-            ready: VecDeque::new(),
-            next: from,
-            end,
-        }
+        log.offsets = log.offset_for(EARLIEST).await?..log.offset_for(LATEST).await?;
+        Ok(log)
     }
 
-    async fn next(&mut self) -> Result<Option<Record>, ClientError> {
-        if self.ready.is_empty() && self.next < self.end {
-            let polled = self.consumer.poll(SILENCE).await?;
-            self.ready = polled.into_iter().map(|c| c.record).collect();
+    async fn offset_for(&self, timestamp: i64) -> Result<i64, ClientError> {
+        let asked = BTreeSet::from([self.key.clone()]);
+        let found = list_offsets_with(self.cluster, &asked, timestamp, self.isolation).await?;
+        let known = found.get(self.key).map(|(offset, _)| *offset);
+        known.ok_or_else(|| ClientError::Broker {
+            what: format!("{}-{}", self.key.0, self.key.1),
+            code: ErrorCode::UnknownTopicOrPartition,
+            message: None,
+        })
+    }
+
+    fn read(&self, range: Range<i64>) -> PartitionReader {
+        PartitionReader::new(self.cluster, self.key, range, self.isolation)
+    }
+
+    /// Offsets that cannot be read count as records.
+    async fn has_records_in(&self, range: Range<i64>) -> Result<bool, ClientError> {
+        if range.start < self.offsets.start || range.end > self.offsets.end {
+            return Ok(true);
         }
-        let record = self.ready.pop_front().filter(|r| r.offset < self.end);
-        self.next = record.as_ref().map_or(self.end, |r| r.offset + 1);
-        Ok(record)
+        Ok(self.read(range).next().await?.is_some())
     }
 }

@@ -165,6 +165,7 @@ pub(crate) async fn list_offsets_of(
     cluster: &Cluster,
     leader: i32,
     asked: &[(Key, i64)],
+    isolation: Isolation,
 ) -> Result<HashMap<Key, Result<(i64, i64), ClientError>>, ClientError> {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for ((topic, partition), timestamp) in asked {
@@ -181,6 +182,7 @@ pub(crate) async fn list_offsets_of(
     });
     let request = m::ListOffsetsRequest::default()
         .with_replica_id(m::BrokerId(-1))
+        .with_isolation_level(i8::from(isolation == Isolation::ReadCommitted))
         .with_topics(topics.collect());
     let answer = cluster.call_broker(leader, &request).await?;
     let mut found = HashMap::new();
@@ -199,6 +201,23 @@ pub async fn list_offsets(
     cluster: &Cluster,
     partitions: &BTreeSet<Key>,
     timestamp: i64,
+) -> Result<HashMap<Key, (i64, i64)>, ClientError> {
+    list_offsets_with(cluster, partitions, timestamp, Isolation::ReadUncommitted).await
+}
+
+/// `isolation.level`
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    ReadUncommitted,
+    ReadCommitted,
+}
+
+pub(crate) async fn list_offsets_with(
+    cluster: &Cluster,
+    partitions: &BTreeSet<Key>,
+    timestamp: i64,
+    isolation: Isolation,
 ) -> Result<HashMap<Key, (i64, i64)>, ClientError> {
     let names: BTreeSet<String> = partitions.iter().map(|(t, _)| t.to_string()).collect();
     let names: Vec<String> = names.into_iter().collect();
@@ -219,7 +238,7 @@ pub async fn list_offsets(
     }
     let mut found = HashMap::new();
     for (leader, asked) in by_leader {
-        for (key, offset) in list_offsets_of(cluster, leader, &asked).await? {
+        for (key, offset) in list_offsets_of(cluster, leader, &asked, isolation).await? {
             found.insert(key, offset?);
         }
     }

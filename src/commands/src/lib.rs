@@ -24,7 +24,9 @@ use commands::dev::{Dev, Given};
 use commands::server::Threads;
 use http_get::Pages;
 use stop_signal::StopSignal;
-use strandline_tools::migrate_groups::{self, MigrateGroups};
+use strandline_tools::Failure;
+use strandline_tools::migrate_groups::{self, ClientFileOptions, MigrateGroups};
+use strandline_tools::migrate_positions::{self, MigratePositions};
 use target::Clusters;
 
 /// A Kafka-compatible broker with built-in tiered storage.
@@ -164,7 +166,33 @@ enum UpgradeCommand {
 #[derive(Subcommand)]
 enum MigrateCommand {
     /// Looks up, record by record, the committed offsets of a mirrored cluster, and commits them in the target cluster.
-    Groups(MigrateGroups),
+    Groups {
+        #[command(flatten)]
+        options: MigrateGroups,
+        #[command(flatten)]
+        _files: ClientFileOptions,
+    },
+    /// Prepares the way back to Kafka: tells MirrorMaker 2 at which offset Kafka's copy of each promoted topic ends.
+    Positions {
+        #[command(flatten)]
+        options: MigratePositions,
+        #[command(flatten)]
+        _files: ClientFileOptions,
+    },
+}
+
+async fn migrate(command: MigrateCommand, clusters: &Clusters) -> Result<(), Failure> {
+    let Clusters::Migration { source, target } = clusters else {
+        return Err(Failure::stderr("--from and --to are required"));
+    };
+    match command {
+        MigrateCommand::Groups { options, .. } => {
+            migrate_groups::run_between(&options, source, target).await
+        }
+        MigrateCommand::Positions { options, .. } => {
+            migrate_positions::run(&options, source, target).await
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -441,15 +469,8 @@ async fn run(
         Command::Upgrade {
             command: UpgradeCommand::Status { json, pages },
         } => commands::upgrade_status::run(&pages, json).await,
-        Command::Migrate {
-            command: MigrateCommand::Groups(options),
-        } => {
-            let outcome = match &clusters {
-                Clusters::Migration { source, target } => {
-                    migrate_groups::run_between(&options, source, target).await
-                }
-                _ => migrate_groups::run(&options).await,
-            };
+        Command::Migrate { command } => {
+            let outcome = migrate(command, &clusters).await;
             outcome.map_err(|failure| failure.stderr.unwrap_or_default())
         }
         Command::Tools { command } => match command {

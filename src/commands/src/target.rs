@@ -34,7 +34,7 @@ pub(crate) fn with_connection_option(command: Command) -> Command {
         "health" | "demo" => command.arg(connection_option().help(
             "A saved connection. This command never takes its address from the current connection or from STRANDLINE_CONNECTION",
         )),
-        "groups" => command.arg(connection_option().help(
+        "groups" | "positions" => command.arg(connection_option().help(
             "The saved connection whose client file is for --to. Otherwise --from and --to get the client file of the current connection if they are its addresses",
         )),
         "restore-points" => command.arg(connection_option().conflicts_with("config")),
@@ -65,7 +65,9 @@ fn choose(invocation: &Invocation) -> Result<(Vec<OsString>, Clusters), Failure>
     let has_node_file = invocation.is_given("config");
     match invocation.path.as_str() {
         "strandline demo" => return Ok((demo(invocation)?, Clusters::Unannounced)),
-        "strandline migrate groups" => return Ok((Vec::new(), migration(invocation)?)),
+        "strandline migrate groups" | "strandline migrate positions" => {
+            return Ok((Vec::new(), migration(invocation)?));
+        }
         // The health check of a container is about the process in that container.
         "strandline health" => request.fallback = Fallback::Local,
         // These commands use the bucket of the file, and no cluster.
@@ -124,10 +126,13 @@ fn demo(invocation: &Invocation) -> Result<Vec<OsString>, Failure> {
 }
 
 fn migration(invocation: &Invocation) -> Result<Clusters, Failure> {
-    let source = invocation.request(Protocol::Kafka, "from");
+    let mut source = invocation.request(Protocol::Kafka, "from");
+    source.client_file = invocation.file("from_config");
+    let mut target = invocation.request(Protocol::Kafka, "to");
+    target.client_file = invocation.file("to_config");
     Ok(Clusters::Migration {
         source: source.resolve_source()?,
-        target: invocation.request(Protocol::Kafka, "to").resolve()?,
+        target: target.resolve()?,
     })
 }
 
@@ -159,6 +164,7 @@ mod tests {
             let needed = match row.split([' ', '\t']).skip(1).collect::<Vec<_>>()[..] {
                 ["link", ..] | [_, "decommission"] => " 1",
                 [_, "clone" | "undelete"] => " --topic a --to b",
+                ["migrate", "positions", ..] => " --from a:1 --to b:1 --topics a",
                 ["migrate", ..] => " --from a:1 --to b:1",
                 _ => "",
             };

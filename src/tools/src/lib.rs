@@ -36,6 +36,8 @@ mod librdkafka;
 mod log_dirs;
 mod metadata_quorum;
 pub mod migrate_groups;
+#[doc(hidden)]
+pub mod migrate_positions;
 mod offsets_file;
 mod option_rules;
 mod producer_perf;

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use strandline_client::{
-    ClientError, Cluster, Key, Mirrored, commit_offsets, committed, mirrored_position,
+    ClientError, Cluster, Key, Mirrored, commit_offsets, committed, has_records_in,
+    mirrored_position,
 };
 
 use crate::command::{Failure, Outcome, client_options, told};
@@ -17,7 +18,7 @@ use crate::consumer_groups::{all_groups, state_with_members};
 use crate::table::{line, width};
 
 /// Partitions whose positions are looked up at the same time.
-const CONCURRENCY: usize = 8;
+pub(crate) const CONCURRENCY: usize = 8;
 
 /// Looks up where each group stands, record by record, and commits that in the mirror.
 #[derive(Clone, Debug, clap::Args)]
@@ -38,6 +39,18 @@ pub struct MigrateGroups {
     /// Commits the offsets. Without it, they are only shown.
     #[arg(long)]
     pub execute: bool,
+}
+
+/// The client files of the two clusters. `strandline_commands` reads them ahead of the command.
+#[doc(hidden)]
+#[derive(Clone, Debug, clap::Args)]
+pub struct ClientFileOptions {
+    /// A properties file with client settings for --from, such as TLS and SASL. Default: that of the connection.
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<PathBuf>,
+    /// The same for --to. Default: STRANDLINE_COMMAND_CONFIG, or else that of the connection.
+    #[arg(long, value_name = "FILE")]
+    to_config: Option<PathBuf>,
 }
 
 /// Where a group is in one partition, there and here.
@@ -64,7 +77,7 @@ pub async fn run_between(options: &MigrateGroups, source: &Target, target: &Targ
     files.run(options).await
 }
 
-fn cluster(address: &str, client_file: Option<&Path>) -> Result<Arc<Cluster>, Failure> {
+pub(crate) fn cluster(address: &str, client_file: Option<&Path>) -> Result<Arc<Cluster>, Failure> {
     let mut client = client_options(client_file, "strandline-migrate")?;
     client.on_trouble = |_| {};
     Ok(Cluster::new(address, client))
@@ -193,7 +206,7 @@ async fn translate(
 
 /// A group that has moved and read on is not put back.
 async fn keep_what_is_further(
-    to: &Cluster,
+    to: &Arc<Cluster>,
     group: &str,
     translated: &mut [Translated],
 ) -> Result<(), ClientError> {
@@ -203,9 +216,14 @@ async fn keep_what_is_further(
         if let (Ok(found), Some(known)) = (&one.here, known)
             && known > *found
         {
-            one.here = Err(format!(
-                "the group's committed offset in the target cluster is higher, at {known}"
-            ));
+            // Markers and aborted records between the two offsets make no difference.
+            one.here = if has_records_in(to, &one.key, *found..known).await? {
+                Err(format!(
+                    "the group's committed offset in the target cluster is higher, at {known}"
+                ))
+            } else {
+                Ok(known)
+            };
         }
     }
     Ok(())
