@@ -79,7 +79,7 @@ impl Login {
         host: &str,
     ) -> Result<Option<Duration>, ClientError> {
         let login = security.login_at(host).await;
-        let login = login.map_err(|reason| self.codec.rejected(format!("no token: {reason}")))?;
+        let login = login.map_err(|error| self.codec.rejected(error.to_string()))?;
         let Some((mechanism, login)) = login else {
             return Ok(None);
         };

@@ -61,6 +61,12 @@ pub enum ClientSecurityError {
     TokenEndpoint(String),
 }
 
+/// The reason why the issuer or AWS gave no token.
+#[doc(hidden)]
+#[derive(Debug, Error)]
+#[error("no token: {0}")]
+pub struct NoToken(String);
+
 impl ClientSecurity {
     pub fn from_properties(properties: Properties<'_>) -> Result<Self, ClientSecurityError> {
         let name = properties("security.protocol").filter(|name| !name.trim().is_empty());
@@ -135,19 +141,22 @@ impl ClientSecurity {
 
     /// The mechanism and the user of SASL, where the protocol has it. A token may have to be fetched; `Err` says why there is none.
     pub async fn login(&self) -> Result<Option<(Mechanism, Login)>, String> {
-        self.login_at("").await
+        self.login_at("").await.map_err(|error| error.0)
     }
 
     /// As [`Self::login`], for the broker at `host`, whose name may have the region of an IAM token.
     #[doc(hidden)]
-    pub async fn login_at(&self, host: &str) -> Result<Option<(Mechanism, Login)>, String> {
+    pub async fn login_at(&self, host: &str) -> Result<Option<(Mechanism, Login)>, NoToken> {
         let Some((mechanism, source)) = &self.login else {
             return Ok(None);
         };
         let token = match source {
             LoginSource::Known(login) => return Ok(Some((*mechanism, login.clone()))),
-            LoginSource::Token(source) => source.token().await?,
-            LoginSource::Iam(signer) => signer.token(host).await.map_err(|e| e.to_string())?,
+            LoginSource::Token(source) => source.token().await.map_err(NoToken)?,
+            LoginSource::Iam(signer) => signer
+                .token(host)
+                .await
+                .map_err(|e| NoToken(e.to_string()))?,
         };
         let login = Login {
             user: String::new(),

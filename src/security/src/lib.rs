@@ -19,6 +19,8 @@ mod stream;
 pub mod tls;
 pub mod token;
 
+#[doc(hidden)]
+pub use client_security::NoToken;
 pub use client_security::{ClientSecurity, ClientSecurityError};
 pub use links::LinkSecurity;
 pub use principal::{ANONYMOUS, Principal};

@@ -186,8 +186,9 @@ impl IamSigner {
         let loading = tokio::time::timeout_at(deadline, Box::pin(self.options.load(region)));
         match loading.await.unwrap_or(Err(IamError::Timeout)) {
             Ok((credentials, region)) => {
+                let reload_at = Instant::now().checked_add(reload_after(credentials.expiry(), now));
                 let loaded = CachedCredentials {
-                    reload_at: Instant::now() + reload_after(credentials.expiry(), now),
+                    reload_at: reload_at.unwrap_or_else(Instant::now),
                     credentials,
                     region,
                 };

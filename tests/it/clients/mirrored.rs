@@ -31,6 +31,23 @@ async fn append(client: &mut Client, numbers: std::ops::Range<usize>) {
     }
 }
 
+/// One transaction for each record, of which that of record 1 is aborted: six offsets.
+async fn append_transactions(address: &str) {
+    let producer = crate::coordinators::transactions::producer(address, "x", None).await;
+    for number in 0..3 {
+        producer.begin_transaction().unwrap();
+        let sent = record(number * 6);
+        producer.send("t", Some(0), &sent, 0).await.unwrap();
+        producer.flush().await;
+        match number {
+            1 => producer.abort_transaction().await.unwrap(),
+            _ => producer.commit_transaction().await.unwrap(),
+        }
+    }
+    // The next transaction of this id begins only after the last marker is written.
+    crate::coordinators::transactions::producer(address, "x", None).await;
+}
+
 async fn delete_before(address: &str, offset: i64) {
     let partition = DeleteRecordsPartition::default()
         .with_partition_index(0)
@@ -109,4 +126,22 @@ async fn nothing_to_look_a_position_up_by_is_said() {
     let absent: Key = ("absent".into(), 0);
     let failed = mirrored_position(from, &("t".into(), 0), 10, to, &absent).await;
     assert!(failed.unwrap_err().code().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_among_markers_and_aborted_records_is_found_in_both_kinds_of_mirror() {
+    let copied = Pair::start().await;
+    append_transactions(&copied.sides[0].address()).await;
+    let mut committed_only = copied.sides[1].client().await;
+    append(&mut committed_only, 0..1).await;
+    append(&mut committed_only, 12..13).await;
+    let linked = Pair::start().await;
+    for side in &linked.sides {
+        append_transactions(&side.address()).await;
+    }
+    for (offset, in_copy) in (0..).zip([0, 1, 1, 1, 1, 2, 2]) {
+        let found = copied.position(offset).await.unwrap();
+        assert_eq!(found, Mirrored::At(in_copy), "of {offset}");
+        assert_eq!(linked.position(offset).await.unwrap(), Mirrored::At(offset));
+    }
 }

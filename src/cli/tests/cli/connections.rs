@@ -1,6 +1,8 @@
 //! Saved connections and the variables, in the shell of an operator.
 
 mod file;
+mod migration;
+mod msk_iam;
 mod secured;
 mod targets;
 mod waiting;

@@ -88,7 +88,7 @@ pub async fn run(options: &MigratePositions, source: &Target, target: &Target) -
             verdict.to_string(),
         ]);
     }
-    let columns = ["TOPIC", "PARTITION", "START-OFFSET", "STATE"].map(|header| (header, 0));
+    let columns = ["TOPIC", "PARTITION", "START-OFFSET", "STATE"].map(|name| (name, name.len()));
     println!("{}", fitted(&columns, &rows));
     if problems > 0 {
         return Err(Failure::stderr(format!(
