@@ -541,7 +541,7 @@ impl ClusterImage {
                 });
             }
         }
-        self.links.mirrors.remove(&id);
+        self.links.remove_topic(id);
         if !self.lost.is_empty() {
             Arc::make_mut(&mut self.lost).retain(|tp, _| tp.topic_id != id);
         }

@@ -8,8 +8,8 @@ use strandline_types::{BrokerEpoch, BrokerId, TopicId, TopicIdPartition};
 use crate::ClusterImage;
 use crate::Eviction;
 use crate::controller::Command;
-use crate::features::LEVEL_4;
-use crate::link::{Link, LinkCommand, Mirror};
+use crate::features::{LEVEL_4, LEVEL_5};
+use crate::link::{Link, LinkCommand, Mirror, Truncations};
 use crate::record::MetadataRecord;
 use crate::recovery::{Activity, IdleMark, UnsavedTopic};
 
@@ -48,6 +48,9 @@ pub enum RecordExtension {
     RemoveLink(#[n(0)] String),
     #[n(72)]
     Mirror(#[n(0)] Mirror),
+    #[n(73)]
+    #[doc(hidden)]
+    Truncations(#[n(0)] Truncations),
     // Number 255 is taken by restore points, for the reference to their base.
 }
 
@@ -91,6 +94,7 @@ impl ClusterRecord {
             Self::Base(record) => record.level(),
             Self::Extension(RecordExtension::Link(link)) => link.level(),
             Self::Extension(RecordExtension::Mirror(mirror)) => mirror.level(),
+            Self::Extension(RecordExtension::Truncations(_)) => LEVEL_5,
             Self::Extension(
                 RecordExtension::Cordoned(_)
                 | RecordExtension::Uncordoned(_)
@@ -116,7 +120,8 @@ impl ClusterRecord {
                 | RecordExtension::ForgetUnsavedTopic(_)
                 | RecordExtension::Link(_)
                 | RecordExtension::RemoveLink(_)
-                | RecordExtension::Mirror(_),
+                | RecordExtension::Mirror(_)
+                | RecordExtension::Truncations(_),
             ) => None,
         }
     }
@@ -154,6 +159,9 @@ impl ClusterImage {
             }
             ClusterRecord::Extension(RecordExtension::Mirror(mirror)) => {
                 self.links.mirrors.insert(mirror.topic_id, Arc::new(mirror));
+            }
+            ClusterRecord::Extension(RecordExtension::Truncations(all)) => {
+                self.links.truncations.insert(all.partition, all);
             }
         }
     }

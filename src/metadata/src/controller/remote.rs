@@ -9,7 +9,7 @@ use strandline_types::{
 use super::Refusal;
 use super::shared_objects::Names;
 use crate::features::{LEVEL_3, STRANDLINE_VERSION};
-use crate::image::ClusterImage;
+use crate::image::{ClusterImage, RemoteLogImage};
 use crate::record::MetadataRecord;
 
 /// Moves a remote segment to its next state, for the leader that asks.
@@ -162,7 +162,7 @@ pub struct RemoteLogCut {
 /// Makes remote segments unreadable from `cut.from` on. A segment that begins below keeps its records below. A gap
 /// becomes a segment without bytes, so that the tier still ends where its last segment does.
 ///
-/// Only an unclean election can invalidate a segment: without one, the remote segments hold committed records.
+/// A leader can invalidate a segment only after an unclean election: without one, the remote segments hold committed records.
 pub(super) fn cut_remote_log(
     image: &ClusterImage,
     cut: &RemoteLogCut,
@@ -170,28 +170,19 @@ pub(super) fn cut_remote_log(
     check_leader(image, cut.partition, cut.broker_id, cut.leader_epoch)?;
     let mut names = Names::new(image);
     let log = image.remote_log(cut.partition);
-    let beyond = log.iter().flat_map(|log| log.readable());
+    let mut beyond = log.iter().flat_map(|log| log.readable());
     let follows_unclean_election = log.is_some_and(|log| log.unclean_election().is_some())
         || image
             .partition(cut.partition)
             .is_some_and(|state| state.leader_recovering);
-    for segment in beyond.filter(|s| s.end_offset > cut.from) {
-        if !follows_unclean_election {
-            return Err(Refusal::InvalidRequest(format!(
-                "the remote segments of {} from offset {} on stay: no unclean election has invalidated them",
-                cut.partition, cut.from
-            )));
-        }
-        if segment.base_offset >= cut.from {
-            names.delete(segment, cut.event_timestamp_ms);
-            continue;
-        }
-        let mut next = segment.clone();
-        next.event_timestamp_ms = cut.event_timestamp_ms;
-        next.end_offset = cut.from;
-        let epochs = &mut next.segment_leader_epochs;
-        epochs.retain(|entry| entry.start_offset < cut.from);
-        names.push(MetadataRecord::RemoteSegment(next));
+    if !follows_unclean_election && beyond.any(|s| s.end_offset > cut.from) {
+        return Err(Refusal::InvalidRequest(format!(
+            "the remote segments of {} from offset {} on stay: no unclean election has invalidated them",
+            cut.partition, cut.from
+        )));
+    }
+    if let Some(log) = log {
+        end_segments(&mut names, log, cut.from, cut.event_timestamp_ms);
     }
     if cut.resumes_at > cut.from {
         names.push(MetadataRecord::RemoteSegment(RemoteLogSegmentMetadata {
@@ -209,6 +200,27 @@ pub(super) fn cut_remote_log(
         }));
     }
     Ok(names.into_records())
+}
+
+/// Makes the readable segments end at or below `offset`.
+pub(super) fn end_segments(
+    names: &mut Names<'_>,
+    log: &RemoteLogImage,
+    offset: Offset,
+    event_timestamp_ms: TimestampMs,
+) {
+    for segment in log.readable().filter(|s| s.end_offset > offset) {
+        if segment.base_offset >= offset {
+            names.delete(segment, event_timestamp_ms);
+            continue;
+        }
+        let mut next = segment.clone();
+        next.event_timestamp_ms = event_timestamp_ms;
+        next.end_offset = offset;
+        let epochs = &mut next.segment_leader_epochs;
+        epochs.retain(|entry| entry.start_offset < offset);
+        names.push(MetadataRecord::RemoteSegment(next));
+    }
 }
 
 /// Whether the sender is the leader that the metadata name.

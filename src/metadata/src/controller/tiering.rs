@@ -1,6 +1,6 @@
 //! The decisions of tiered storage at `strandline.version` 3. Every request of a leader carries its leader epoch and the
 //! partition's tiering epoch. A readable segment is released only below the committed log start offset, by disabling
-//! tiering, by the truncation after an unclean election, or together with its replacement.
+//! tiering, by the truncation after an unclean election or in a mirror's repair, or together with its replacement.
 
 use minicbor::{Decode, Encode};
 use strandline_types::{

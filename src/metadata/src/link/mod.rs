@@ -2,6 +2,7 @@
 //! same offsets (ADR 82). The source's address and credentials are in the brokers' files.
 
 mod partition;
+mod truncations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,8 @@ use strandline_types::{LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartiti
 
 #[doc(hidden)]
 pub use self::partition::{FaultKind, MirrorPartition, PartitionFault, Repair, SkippedOffsets};
+#[doc(hidden)]
+pub use self::truncations::Truncations;
 use crate::controller::NewTopic;
 use crate::features::{LEVEL_4, LEVEL_5};
 use crate::{ClusterImage, RecordExtension};
@@ -358,6 +361,7 @@ impl LinkCommand {
 pub struct LinkImage {
     pub(crate) links: OrdMap<String, Arc<Link>>,
     pub(crate) mirrors: OrdMap<TopicId, Arc<Mirror>>,
+    pub(crate) truncations: OrdMap<TopicIdPartition, Truncations>,
 }
 
 impl ClusterImage {
@@ -389,7 +393,10 @@ impl LinkImage {
         let links = self.all().map(|link| Link::clone(link));
         let mirrors = self.mirrors.values().map(|mirror| Mirror::clone(mirror));
         let links = links.map(RecordExtension::Link);
-        links.chain(mirrors.map(RecordExtension::Mirror))
+        let truncations = self.truncations.values().cloned();
+        links
+            .chain(mirrors.map(RecordExtension::Mirror))
+            .chain(truncations.map(RecordExtension::Truncations))
     }
 
     /// For a restored cluster, which copies nothing before an operator resumes its links. A
@@ -417,6 +424,15 @@ impl LinkImage {
             }
             record
         })
+    }
+
+    pub(crate) fn remove_topic(&mut self, id: TopicId) {
+        self.mirrors.remove(&id);
+        let partitions = self.truncations.keys().copied();
+        let partitions: Vec<_> = partitions.filter(|one| one.topic_id == id).collect();
+        for partition in partitions {
+            self.truncations.remove(&partition);
+        }
     }
 
     pub(crate) fn remove_link(&mut self, name: &str) {

@@ -153,6 +153,9 @@ async fn step(
     let Some(named) = image.partition(partition.id()).map(|p| p.leader_epoch) else {
         return Err(RemoteLogError::Deleted);
     };
+    if image.pending_tail(partition.id()).is_none() {
+        takeovers.partitions.truncate_diverged(partition).await??;
+    }
     let is_tiered = image.is_tiered(partition.id().topic_id);
     let compared = {
         let log = log.clone();

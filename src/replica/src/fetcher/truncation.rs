@@ -74,6 +74,7 @@ impl Resynchroniser {
             Ok(Truncated::Done)
         };
         let partitions = &self.parts.partitions;
+        partitions.uncommit_void_records(&requested.partition).await;
         partitions
             .run_and_checkpoint(&requested.partition, truncate)
             .await?

@@ -117,6 +117,7 @@ impl DirectoryCheckpoints {
         let committed = view
             .high_watermark
             .max(partition.lost_records.committed_end());
+        let committed = partition.without_void_records(view, committed);
         self.recovery_points.insert(tp.clone(), view.flushed_offset);
         self.high_watermarks.insert(tp.clone(), committed);
         self.log_starts.insert(tp.clone(), view.log_start_offset);

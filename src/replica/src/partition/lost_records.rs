@@ -81,6 +81,12 @@ impl LostRecords {
         self.loss.lock().committed_end
     }
 
+    /// A mirror's repair has voided the records from `offset` on.
+    pub fn forget_from(&self, offset: Offset) {
+        let mut loss = self.loss.lock();
+        loss.committed_end = loss.committed_end.min(offset);
+    }
+
     pub fn suspect(&self) {
         self.is_suspect.store(true, Ordering::Release);
     }
@@ -194,7 +200,8 @@ impl Partition {
         follower: TruncatingFollower,
         truncation: Truncation,
     ) {
-        let high_watermark = self.view().high_watermark;
+        let view = self.view();
+        let high_watermark = self.without_void_records(&view, view.high_watermark);
         let lost = &self.lost_records;
         if lost.note_truncation(partition_epoch, follower, truncation, high_watermark) {
             tracing::warn!(partition = %self.topic_partition, high_watermark, "the leader's epochs contradict committed records; the replica resigns if it is elected before it has copied them again");

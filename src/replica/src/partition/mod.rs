@@ -14,6 +14,7 @@ mod deadlines;
 mod directories;
 mod directory_jobs;
 mod disk_states;
+mod diverged;
 mod due_checkpoint;
 mod effects;
 mod failed;

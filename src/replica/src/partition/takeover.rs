@@ -33,7 +33,9 @@ impl OwnedPartition {
         if !self.needs_probation(&leadership) {
             self.resign_if_records_are_lost(&leadership, remote);
         }
-        if !self.handle.is_offline() {
+        if !self.handle.is_offline()
+            && matches!(self.due_truncation(leadership.leader_epoch), Ok(None))
+        {
             let none = RemoteLogImage::default();
             let is_tiered = self.handle.config().remote_storage_enable;
             let decision = self.decide_takeover(&leadership, remote.unwrap_or(&none), is_tiered);
@@ -59,6 +61,9 @@ impl OwnedPartition {
         remote: Option<&RemoteLogImage>,
     ) {
         let committed_end = self.handle.lost_records.committed_end();
+        let committed_end = self
+            .handle
+            .without_void_records(&self.handle.view(), committed_end);
         let remote_end = remote.map_or(0, |log| log.highest_remote_offset().saturating_add(1));
         let tiering = remote.and_then(RemoteLogImage::tiering).unwrap_or_default();
         let end = self
@@ -85,7 +90,8 @@ impl OwnedPartition {
     }
 
     /// Leads if the local and the remote log agree by now, and resigns if they conflict. Returns
-    /// the leader epoch with the decision; `None` where no takeover is in progress.
+    /// the leader epoch with the decision; `None` where no takeover is in progress, or where the
+    /// log is diverged and must be truncated first.
     pub fn try_takeover(
         &mut self,
         remote: &RemoteLogImage,
@@ -96,6 +102,9 @@ impl OwnedPartition {
             return Ok(None);
         };
         let leader_epoch = leadership.leader_epoch;
+        if remote.origin().pending_tail.is_none() && self.due_truncation(leader_epoch)?.is_some() {
+            return Ok(None);
+        }
         let decision = self.decide_takeover(&leadership, remote, is_tiered)?;
         match decision {
             Takeover::Lead { .. } => {
@@ -123,7 +132,9 @@ impl OwnedPartition {
     ) -> Result<(), LogError> {
         let is_elected =
             self.machine.leader().is_some() || self.takeover.is_some() || self.probation.is_some();
-        if is_elected || self.handle.role().leader == Some(self.node_id) {
+        // New epochs would hide that the log is diverged.
+        let is_diverged = self.handle.diverged_offset().is_some();
+        if is_elected || is_diverged || self.handle.role().leader == Some(self.node_id) {
             return Ok(());
         }
         let first_batch_from = |offset| self.log.first_batch_from(offset);

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use strandline_types::{LeaderEpoch, TopicIdPartition};
+use strandline_types::{LeaderEpoch, Offset, TopicIdPartition};
 
-use super::{Decided, next_epoch, promotion, record};
+use super::{Decided, base, next_epoch, promotion, record};
 use crate::controller::Refusal;
+use crate::controller::remote::end_segments;
+use crate::controller::rewrites::dirty_from;
+use crate::controller::shared_objects::Names;
 use crate::link::{FaultKind, Mirror, MirrorState, PartitionFault, Repair, SkippedOffsets};
-use crate::{ClusterImage, ClusterRecord};
+use crate::{ClusterImage, ClusterRecord, RecordExtension};
 
 fn copied(image: &ClusterImage, id: TopicIdPartition) -> Option<&Mirror> {
     image.partition(id)?;
@@ -59,14 +62,63 @@ pub(super) fn repair(
     let mirror = image.links.mirror(id.topic_id).filter(|m| has_fault(m));
     let (mirror, state) = mirror.zip(image.partition(id)).ok_or_else(changed)?;
     let mut mirror = Mirror::clone(mirror);
+    let has_failed = mirror.state == MirrorState::Failed;
     let partition = mirror.partition_mut(id.partition);
     partition.fault = None;
+    let mut records = Vec::new();
     match (fault.kind, repair) {
         (FaultKind::Gap(gap), Repair::AcceptGap) => partition.skip(gap),
         (FaultKind::Compacted, Repair::AcceptCompaction(time_ms)) => {
             partition.compaction_accepted_ms = time_ms;
         }
+        (FaultKind::Diverged, Repair::Truncate(_)) if has_failed => {
+            let reason =
+                "the whole mirror has failed, so deleted records would not be copied again";
+            return Err(Refusal::InvalidRequest(reason.into()));
+        }
+        (FaultKind::Diverged, Repair::Truncate(offset)) => {
+            partition.skipped_end_offset = partition.skipped_end_offset.min(offset);
+            records = truncate(image, id, LeaderEpoch(state.leader_epoch.0 + 1), offset)?;
+        }
         _ => return Err(changed()),
     }
-    Ok(vec![record(mirror), next_epoch(id, state)])
+    records.extend([record(mirror), next_epoch(id, state)]);
+    Ok(records)
+}
+
+/// Ends the remote segments at `offset`. Each replica truncates its own log before it leads in
+/// `leader_epoch` or later, or follows such a leader.
+fn truncate(
+    image: &ClusterImage,
+    id: TopicIdPartition,
+    leader_epoch: LeaderEpoch,
+    offset: Offset,
+) -> Decided {
+    let log = image.remote_state(id).cloned().unwrap_or_default();
+    let tiering = log.tiering().unwrap_or_default();
+    if offset < tiering.log_start_offset {
+        return Err(Refusal::InvalidRequest(format!(
+            "the mirror cannot be truncated at offset {offset}, because it begins at offset {}; delete it for a new copy",
+            tiering.log_start_offset
+        )));
+    } else if image.pending_tail(id).is_some() {
+        let reason = "the partition is still being restored; repeat the repair afterwards";
+        return Err(Refusal::InvalidRequest(reason.into()));
+    }
+    // The controller has no clock.
+    let newest_ms = log.segments().map(|s| s.event_timestamp_ms).max();
+    let mut names = Names::new(image);
+    end_segments(&mut names, &log, offset, newest_ms.unwrap_or(0));
+    let mut remote = names.into_records();
+    if tiering.compaction.is_some() {
+        remote.extend(dirty_from(image, id, offset));
+    }
+    let truncations = image.links.with_truncation(id, leader_epoch, offset);
+    // A restore point must not take the log for unchanged.
+    let activity = image.idle_end(id).and_then(|_| image.activate(id));
+    let extensions = activity.map(RecordExtension::Activity).into_iter();
+    let extensions = extensions.chain([RecordExtension::Truncations(truncations)]);
+    let mut records = base(remote);
+    records.extend(extensions.map(ClusterRecord::Extension));
+    Ok(records)
 }
