@@ -31,6 +31,9 @@ pub(super) async fn read_local(
         let view = partition.view();
         let most = usize::try_from(reading.visit.request.max_bytes).unwrap_or(0);
         let offset = reading.visit.request.fetch_offset;
+        if offset > view.log_end_offset && partition.mirror().is_some() {
+            continue;
+        }
         match read_one(
             call,
             &partition,

@@ -75,7 +75,8 @@ pub(super) fn start(
     let epoch_end = last_epoch.and_then(|e| view.epochs.end_offset_for(e, view.log_end_offset));
     // The reader's last epoch is newer than any of this log (KIP-320).
     let has_unknown_epoch = last_epoch.is_some() && epoch_end.is_none();
-    if !role.is_leader && (has_unknown_epoch || wanted.fetch_offset > view.log_end_offset) {
+    let is_ahead = wanted.fetch_offset > view.log_end_offset;
+    if !role.is_leader && (has_unknown_epoch || is_ahead || partition.diverged_offset().is_some()) {
         // The leader may have it.
         response.error = ErrorCode::OffsetNotAvailable;
     } else if has_unknown_epoch && !is_follower {
@@ -91,6 +92,9 @@ pub(super) fn start(
                 response.error = ErrorCode::OffsetMovedToTieredStorage;
             }
             FetchTarget::Remote => reading.remote = true,
+            // The link has yet to copy the offset, so the consumer waits as above the high watermark.
+            FetchTarget::OutOfRange if is_ahead && !is_follower && partition.mirror().is_some() => {
+            }
             FetchTarget::OutOfRange => response.error = ErrorCode::OffsetOutOfRange,
             FetchTarget::Diverging(epoch, end) => response.diverging_epoch = Some((epoch.0, end)),
         }
