@@ -7,7 +7,7 @@ use strandline_cluster::balancing::ReportRequest;
 use strandline_coordinator_runtime::share::ShareRequest;
 use strandline_coordinator_runtime::transactions::StatusRequest;
 use strandline_link::{
-    CopyOffsets, CopyShareOffsets, ProgressRequest, ReadersRequest, SyncRequest,
+    CopyOffsets, CopyShareOffsets, MirrorBatchRequest, ProgressRequest, ReadersRequest, SyncRequest,
 };
 use strandline_remote::relay::ReadSection;
 use strandline_remote::{RecoveryRequest, StoreReportRequest};
@@ -59,6 +59,9 @@ impl PeerServer for Services {
                 }
                 SyncRequest::KIND => serve(body, |r: SyncRequest| r.serve(&self.links)).await,
                 ReadersRequest::KIND => serve(body, |r: ReadersRequest| r.serve(&self.links)).await,
+                MirrorBatchRequest::KIND => {
+                    serve(body, |r: MirrorBatchRequest| r.serve(&self.links)).await
+                }
                 CopyOffsets::KIND => serve(body, |r: CopyOffsets| r.serve(&self.links)).await,
                 CopyShareOffsets::KIND => serve(body, |r| copy_share_offsets(&self, r)).await,
                 ReadSection::KIND => {

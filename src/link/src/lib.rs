@@ -11,7 +11,7 @@
 //! | `sync`, `report`, `groups`, `commits`, `promotion` | the first broker follows topics, settings and committed offsets |
 //! | `comparison` | decides whether a mirror has the records of its source; pure |
 //! | `source`, `survey` | the client of the other cluster |
-//! | `operations`, `status`, `verify`, `switchover`, `repair`, `access` | the commands of an operator |
+//! | `operations`, `status`, `verify`, `switchover`, `repair`, `divergence`, `access` | the commands of an operator |
 
 mod access;
 mod commits;
@@ -67,6 +67,7 @@ pub use status::{GroupStatus, LinkMetrics, LinkStatus, MirrorStatus, ProgressReq
 pub use verify::{LocalFetch, VerifiedTopic};
 #[doc(hidden)]
 pub use {
+    divergence::MirrorBatchRequest,
     gaps::ReadersRequest,
     operations::LinkChange,
     readiness::Objection,

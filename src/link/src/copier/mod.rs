@@ -285,7 +285,12 @@ fn check(header: &BatchHeader, batch: &[u8], high_watermark: Offset) -> Result<(
 }
 
 /// Adds the batch as the mirror stores it, and returns that header.
-fn rewrite(source: BatchHeader, batch: &[u8], rules: Rules, copy: &mut Vec<u8>) -> BatchHeader {
+pub(crate) fn rewrite(
+    source: BatchHeader,
+    batch: &[u8],
+    rules: Rules,
+    copy: &mut Vec<u8>,
+) -> BatchHeader {
     let start = copy.len();
     copy.extend_from_slice(batch);
     let stored = copy.get_mut(start..).unwrap_or_default();
@@ -297,7 +302,7 @@ fn rewrite(source: BatchHeader, batch: &[u8], rules: Rules, copy: &mut Vec<u8>) 
 }
 
 /// Compaction on either side may have changed the bytes, but keeps the offsets and the producer.
-fn is_same(own: &BatchHeader, source: &BatchHeader, rules: Rules) -> bool {
+pub(crate) fn is_same(own: &BatchHeader, source: &BatchHeader, rules: Rules) -> bool {
     let identity = |batch: &BatchHeader| {
         let producer = (batch.producer_id, batch.producer_epoch, batch.base_sequence);
         (batch.base_offset, batch.last_offset_delta, producer)
