@@ -1,6 +1,7 @@
 //! Cluster links between two Strandline clusters. `tests/compat/link.sh` has Kafka as the source.
 
 mod compaction;
+mod divergence;
 mod faults;
 mod gaps;
 mod groups;

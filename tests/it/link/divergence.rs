@@ -1,0 +1,350 @@
+//! The repair of a partition whose source was truncated.
+
+use strandline_client::{commit_offsets, committed};
+use strandline_tests::{SharedTier, TestCluster, allow_error};
+
+use super::*;
+
+const REPAIR: &str = "POST /links/repair?name=old&topic=t&execute=true";
+const ARCHIVE: &str = "&settings={%22retention.ms%22:%22365d%22}";
+/// A segment has 90 records, and only the active one stays local.
+const EVICTED: &str =
+    "&settings={%22internal.segment.bytes%22:%2220000%22,%22local.retention.bytes%22:%221%22}";
+
+async fn source_with(configs: &[(&str, &str)], count: usize) -> (TestBroker, Vec<Bytes>) {
+    allow_error("a mirror has failed");
+    let source = start_source(&[]).await;
+    let written = filled(&source, "t", configs, count).await;
+    (source, written)
+}
+
+/// Replaces the directory `to` of a stopped source.
+async fn copy_directory(source: &mut TestBroker, from: &str, to: &str) {
+    source.stop().await;
+    let to = source.path().join(to);
+    if to.exists() {
+        std::fs::remove_dir_all(&to).unwrap();
+    }
+    let mut copy = std::process::Command::new("cp");
+    copy.arg("-a").args([source.path().join(from), to]);
+    assert!(copy.status().unwrap().success());
+    source.resume().await;
+    offset_of(source, "t", LATEST).await;
+}
+
+async fn back_up(source: &mut TestBroker) {
+    copy_directory(source, "log", "backup").await;
+}
+
+async fn restore(source: &mut TestBroker) {
+    copy_directory(source, "backup", "log").await;
+}
+
+async fn write(source: &TestBroker, count: usize, size: usize) -> Vec<Bytes> {
+    produce(&mut source.client().await, "t", count, size).await
+}
+
+async fn succeeds(http: &str, line: &str) {
+    let (status, body) = request(http, line, "").await;
+    assert_eq!(status, 200, "{line}: {body}");
+}
+
+async fn change_state(http: &str, action: &str) {
+    succeeds(http, &format!("POST /links/state?name=old&action={action}")).await;
+}
+
+/// Leaves the link paused, so that the truncated log can be examined.
+async fn repair(http: &str) {
+    shows(http, "/mirrors/0/state", "failed").await;
+    change_state(http, "pause").await;
+    succeeds(http, REPAIR).await;
+}
+
+async fn has_values(bootstrap: &str, expected: &[Bytes]) {
+    eventually("the mirror has the expected records", || async {
+        let records = consume(bootstrap, "t", false).await?;
+        let values = records.iter().filter_map(|record| record.value.as_ref());
+        values.eq(expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_replaces_only_the_diverged_records_and_a_consumer_waits_for_them() {
+    let (mut source, mut written) = source_with(&[], 130).await;
+    let other = filled(&source, "u", &[], 20).await;
+    back_up(&mut source).await;
+    write(&source, 70, 200).await;
+    let mut target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 200).await;
+    let own = Cluster::new(&target.address(), ClientOptions::default());
+    let offsets = [(("t".into(), 0), 180)].into();
+    eventually("the group commits", || async {
+        commit_offsets(&own, "g", ("", -1), &offsets).await.ok()
+    })
+    .await;
+    act(&target, "pause").await;
+    restore(&mut source).await;
+    let newer = write(&source, 100, 99).await;
+    act(&target, "resume").await;
+
+    repair(&target.http_address()).await;
+    target.kill().await;
+    target.resume().await;
+    has_values(&target.address(), &written).await;
+    let mut client = target.client().await;
+    let wait = Duration::from_millis(200);
+    let early = client.fetch("t", 0, 180, 1 << 20, wait).await.unwrap();
+    assert_eq!(early, []);
+    act(&target, "resume").await;
+    written.extend(newer);
+    has_values(&target.address(), &written).await;
+    target.kill().await;
+    target.resume().await;
+    has_values(&target.address(), &written).await;
+    assert!(values_of(&target, "u").await == other);
+    let own = Cluster::new(&target.address(), ClientOptions::default());
+    let offsets = eventually("the group is loaded", || async {
+        committed(&own, "g", None).await.ok()
+    });
+    assert_eq!(offsets.await.values().next().unwrap().offset, 180);
+
+    // This time the source is only shorter.
+    restore(&mut source).await;
+    repair(&target.http_address()).await;
+    has_values(&target.address(), &written[..130]).await;
+    act(&target, "failover").await;
+    eventually("an ordinary topic rejects the offset", || async {
+        let mut client = target.client().await;
+        let error = client.fetch("t", 0, 180, 1 << 20, wait).await.err()?;
+        error
+            .to_string()
+            .contains("OFFSET_OUT_OF_RANGE")
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_keeps_the_records_that_its_source_has_expired() {
+    let (mut source, mut written) = source_with(&[], 50).await;
+    back_up(&mut source).await;
+    write(&source, 50, 200).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, &format!("{CREATE}{ARCHIVE}")).await;
+    wait_for_offset(&target, "t", LATEST, 100).await;
+    act(&target, "pause").await;
+    restore(&mut source).await;
+    written.extend(write(&source, 80, 99).await);
+    let mut connection = Connection::open(&source.address()).await.unwrap();
+    delete_records(&mut connection, "t", 0, 50).await;
+    act(&target, "resume").await;
+    repair(&target.http_address()).await;
+    act(&target, "resume").await;
+    has_values(&target.address(), &written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_a_diverged_record_has_replaced_is_copied_again() {
+    let compact = [
+        ("cleanup.policy", "compact"),
+        ("internal.segment.bytes", "1000"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    let (mut source, _) = source_with(&compact, 0).await;
+    let put = async |source: &TestBroker, key: String, value: &str| {
+        let keyed = [RecordToWrite {
+            key: Some(key.into()),
+            ..record(value)
+        }];
+        let mut client = source.client().await;
+        let produced = client.produce("t", 0, Compression::None, &keyed).await;
+        produced.unwrap();
+    };
+    put(&source, "k".into(), "kept").await;
+    put(&source, "other".into(), "kept").await;
+    back_up(&mut source).await;
+    let properties = [
+        (SERVERS, &*source.address()),
+        ("log.cleaner.backoff.ms", "50"),
+    ];
+    let target = TestBroker::start(&properties).await;
+    let settings = "&settings={%22internal.segment.bytes%22:%221000%22,%22min.cleanable.dirty.ratio%22:%220%22}";
+    post(&target, &format!("{CREATE}{settings}")).await;
+    wait_for_offset(&target, "t", LATEST, 2).await;
+    eventually("the mirror removes the first value", || async {
+        put(&source, "k".into(), "lost").await;
+        let records = consume(&target.address(), "t", false).await?;
+        (records.first()?.offset > 0).then_some(())
+    })
+    .await;
+    restore(&mut source).await;
+    repair(&target.http_address()).await;
+    act(&target, "resume").await;
+    becomes_equal(&source.address(), &target.address(), "t").await;
+}
+
+/// The mirror has 100 equal and 100 diverged records on three brokers, and the source has 150
+/// others. Returns the source's values.
+async fn diverged_cluster(properties: &[(&str, &str)]) -> (TestBroker, TestCluster, Vec<Bytes>) {
+    let (mut source, mut written) = source_with(&[], 100).await;
+    back_up(&mut source).await;
+    write(&source, 100, 200).await;
+    let from = source.address();
+    let properties = [properties, &[(SERVERS, &*from)]].concat();
+    let target = TestCluster::start_apart(3, &properties).await;
+    let http = target.http_address(1);
+    succeeds(&http, &format!("POST {CREATE}&replication_factor=3")).await;
+    shows(&http, "/mirrors/0/state", "active").await;
+    target.wait_until_in_sync("t").await;
+    becomes_equal(&from, &target.bootstrap(), "t").await;
+    change_state(&http, "pause").await;
+    restore(&mut source).await;
+    written.extend(write(&source, 150, 99).await);
+    change_state(&http, "resume").await;
+    (source, target, written)
+}
+
+/// Each replica leads once, and serves these values.
+async fn every_replica_has(target: &mut TestCluster, expected: &[Bytes]) {
+    target.wait_until_in_sync("t").await;
+    for id in 1..=3 {
+        let others: Vec<_> = (1..=3).filter(|other| *other != id).collect();
+        for other in &others {
+            target.stop(*other).await;
+        }
+        target
+            .wait_for("t", "the replica leads", |p| p.leader == id)
+            .await;
+        has_values(&target.address(id), expected).await;
+        target.resume_together(&others).await;
+        target.wait_until_in_sync("t").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_down_and_a_new_leader_lose_their_diverged_records() {
+    let (_source, mut target, written) = diverged_cluster(&[]).await;
+    let leader = target.wait_until_in_sync("t").await;
+    let down = leader % 3 + 1;
+    let third = down % 3 + 1;
+    target.stop(down).await;
+    repair(&target.http_address(third)).await;
+    target.stop(leader).await;
+    target
+        .wait_for("t", "the replica leads", |p| p.leader == third)
+        .await;
+    has_values(&target.address(third), &written[..100]).await;
+    target.resume(leader).await;
+    change_state(&target.http_address(third), "resume").await;
+    has_values(&target.address(third), &written).await;
+    target.resume(down).await;
+    every_replica_has(&mut target, &written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_of_all_brokers_after_the_decision_loses_only_the_diverged_records() {
+    let (_source, mut target, written) = diverged_cluster(&[]).await;
+    repair(&target.http_address(1)).await;
+    let mut all = target.ids();
+    all.extend(target.controllers());
+    all.sort_unstable();
+    all.dedup();
+    target.kill_all().await;
+    target.resume_together(&all).await;
+    every_replica_has(&mut target, &written[..100]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_replica_that_is_elected_after_the_link_is_deleted_has_no_diverged_record() {
+    let unclean = [("unclean.leader.election.enable", "true")];
+    let (_source, mut target, written) = diverged_cluster(&unclean).await;
+    target.stop(3).await;
+    target
+        .wait_for("t", "another leads", |p| p.leader != 3)
+        .await;
+    let http = target.http_address(1);
+    repair(&http).await;
+    change_state(&http, "failover").await;
+    succeeds(&http, "DELETE /links?name=old").await;
+    target.stop(1).await;
+    target.stop(2).await;
+    target.resume(3).await;
+    target
+        .wait_for("t", "the replica leads", |p| p.leader == 3)
+        .await;
+    assert!(read_all(&mut target.client(3).await, "t", 0).await == written[..100]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn diverged_records_that_are_only_remote_are_replaced_on_every_replica() {
+    let (mut source, mut written) = source_with(&[], 130).await;
+    back_up(&mut source).await;
+    write(&source, 870, 200).await;
+    let from = source.address();
+    let tier = SharedTier::default();
+    let mut target = TestCluster::start_apart(3, &tier.properties(&[(SERVERS, &from)])).await;
+    let http = target.http_address(1);
+    succeeds(
+        &http,
+        &format!("POST {CREATE}&replication_factor=3{EVICTED}"),
+    )
+    .await;
+    shows(&http, "/mirrors/0/state", "active").await;
+    target.wait_until_in_sync("t").await;
+    let is_evicted = async |target: &TestCluster, least| {
+        eventually("the records are only remote", || async {
+            let leader = target.partition("t", 0).await?.leader;
+            let mut client = target.client(leader).await;
+            let start = client.list_offset("t", 0, EARLIEST_LOCAL).await.ok()?;
+            (start >= least).then_some(())
+        })
+        .await;
+    };
+    is_evicted(&target, 900).await;
+    has_values(&target.bootstrap(), &values_of(&source, "t").await).await;
+    change_state(&http, "pause").await;
+    target.stop(3).await;
+    restore(&mut source).await;
+    let newer = write(&source, 1070, 199).await;
+    change_state(&http, "resume").await;
+    repair(&http).await;
+    has_values(&target.address(1), &written).await;
+    change_state(&http, "resume").await;
+    written.extend(newer);
+    has_values(&target.address(1), &written).await;
+    is_evicted(&target, 1100).await;
+    target.resume(3).await;
+    every_replica_has(&mut target, &written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_uploaded_transaction_whose_commit_the_source_has_lost_ends_as_at_the_source() {
+    let (mut source, before) = source_with(&[], 40).await;
+    let from = source.address();
+    let transactional = producer(&from, "p", None).await;
+    transactional.begin_transaction().unwrap();
+    let sent = transactional.send("t", Some(0), &record("open"), 0).await;
+    sent.unwrap();
+    transactional.flush().await;
+    write(&source, 200, 200).await;
+    back_up(&mut source).await;
+    transactional.commit_transaction().await.unwrap();
+    write(&source, 300, 200).await;
+    let target = TestBroker::start_tiered(&[(SERVERS, &from)]).await;
+    post(&target, &format!("{CREATE}{EVICTED}")).await;
+    wait_for_offset(&target, "t", EARLIEST_LOCAL, 400).await;
+    becomes_equal(&from, &target.address(), "t").await;
+    act(&target, "pause").await;
+    restore(&mut source).await;
+    // The new producer aborts the transaction.
+    producer(&from, "p", None).await;
+    write(&source, 400, 199).await;
+    act(&target, "resume").await;
+    repair(&target.http_address()).await;
+    has_values(&target.address(), &before).await;
+    act(&target, "resume").await;
+    wait_for_offset(&target, "t", EARLIEST_LOCAL, 500).await;
+    becomes_equal(&from, &target.address(), "t").await;
+}
