@@ -7,13 +7,15 @@
 use crate::ClusterImage;
 use crate::features::{LEVEL_5, STRANDLINE_VERSION};
 
-/// All ranges lie between this and 2^53, so JSON carries each id exactly.
+/// All ids lie between this and 2^53, so JSON carries each exactly.
 const LOWEST_BASE: i64 = 1 << 48;
 const BASE_STEP: i64 = 1 << 20;
+/// Above the base of every cluster.
+const RESTORED_BASE: i64 = LOWEST_BASE + (BASE_STEP << 32);
+const IDS_PER_RESTORE: i64 = 1 << 40;
 
 impl ClusterImage {
-    /// The lowest id that may be assigned. It must never change for a cluster id, because a restore
-    /// places its ids above those that the lost cluster may have assigned.
+    /// No lower id may be assigned.
     #[doc(hidden)]
     pub fn producer_id_base(&self) -> i64 {
         // An image without a level belongs to a cluster that is being founded at the highest.
@@ -23,6 +25,19 @@ impl ClusterImage {
         cluster_id.map_or(0, |id| {
             LOWEST_BASE + i64::from(crc32c::crc32c(id.as_bytes())) * BASE_STEP
         })
+    }
+
+    /// The first id after a restore with this number, in an image that has the new cluster id. The
+    /// lost cluster had another base, and has assigned ids since its restore point; all are lower.
+    #[doc(hidden)]
+    pub fn first_restored_producer_id(&self, restore: u32) -> i64 {
+        // The base spreads the clusters over half of the restore's range.
+        let start = match self.producer_id_base() {
+            0 => 0,
+            base => RESTORED_BASE + ((base - LOWEST_BASE) >> 13),
+        };
+        let first = IDS_PER_RESTORE.saturating_mul(restore.into());
+        first.saturating_add(start).max(self.next_producer_id)
     }
 
     /// The ids of an earlier level keep their places in the range.
@@ -57,5 +72,24 @@ mod tests {
             assert_eq!(image.first_free_producer_id(), expected);
         }
         assert_eq!(image.producer_id_base(), base);
+    }
+
+    #[test]
+    fn each_restore_begins_above_every_id_of_the_lost_cluster_whatever_its_new_id() {
+        for keeps_next_id in [true, false] {
+            let mut image = ClusterImage::default();
+            image.apply(MetadataRecord::ClusterId("first".into()));
+            let mut assigned = image.first_free_producer_id() + (1 << 38);
+            for restore in 1..2048 {
+                let next = if keeps_next_id { assigned - 5000 } else { 0 };
+                image.apply(MetadataRecord::NextProducerId(next));
+                image.apply(MetadataRecord::ClusterId(restore.to_string()));
+                let first = image.first_restored_producer_id(restore);
+                assert!(assigned < first && first < 1 << 53, "{restore}");
+                image.apply(MetadataRecord::NextProducerId(first));
+                assert_eq!(image.first_free_producer_id(), first);
+                assigned = first + (1 << 38);
+            }
+        }
     }
 }

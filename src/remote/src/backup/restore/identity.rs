@@ -12,7 +12,6 @@ use strandline_types::{LeaderEpoch, PrefixHistory};
 use super::RestoreError;
 
 const EPOCHS_PER_RESTORE: u32 = 1 << 20;
-const PRODUCER_IDS_PER_RESTORE: i64 = 1 << 40;
 
 /// Numbers the claim above the restore whose range has this epoch. The claims may be missing in a
 /// copy of the bucket.
@@ -35,10 +34,7 @@ pub fn add_identity(
     first_leader_epoch: LeaderEpoch,
 ) -> RestoreState {
     image.apply(MetadataRecord::ClusterId(claim.cluster_id.clone()));
-    let first_producer_id = PRODUCER_IDS_PER_RESTORE
-        .saturating_mul(claim.number.into())
-        .saturating_add(image.producer_id_base())
-        .max(image.next_producer_id);
+    let first_producer_id = image.first_restored_producer_id(claim.number);
     let points = image.recovery().points().map(|point| point.id);
     let newest = points.fold(image.newest_upload(), u64::max);
     // Each range begins at a multiple, so it lies above those of earlier restores that the bucket no longer shows.
