@@ -152,6 +152,8 @@ pub fn check(what: &str, code: i16, message: Option<&StrBytes>) -> Result<(), Cl
     Err(ClientError::Broker {
         what: what.to_owned(),
         code,
-        message: message.map(ToString::to_string),
+        message: message
+            .map(ToString::to_string)
+            .filter(|text| !text.is_empty()),
     })
 }

@@ -84,10 +84,12 @@ impl CopiedOffset {
         is_copied && own != self.offset || self.is_changed && own < self.offset
     }
 
-    /// In a promoted topic: whether the group has only another copy here, or no offset.
+    /// In a promoted topic: whether the group lacks this offset here, and has not read beyond it.
     fn is_late(&self, coordinator: &GroupCoordinator, group: &str) -> bool {
         let own = coordinator.offset(group, &self.partition);
-        own.is_none_or(|own| own.leader_epoch == COPIED_EPOCH && own.offset != self.offset)
+        own.is_none_or(|own| {
+            own.offset < self.offset || own.leader_epoch == COPIED_EPOCH && own.offset > self.offset
+        })
     }
 
     /// `None` after a promotion, which a late request must not undo.
@@ -104,14 +106,15 @@ impl CopiedOffset {
     }
 }
 
-/// Of a group with these own and copied offsets.
-fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>) -> String {
+/// Of a group with these own and copied offsets, and so many `late` ones in promoted topics.
+fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>, late: usize) -> String {
     let orders: Vec<_> = offsets
         .map(|(own, copied)| own.map(|own| own.cmp(&copied)))
         .collect();
     match (orders.iter().min(), orders.iter().max()) {
         (Some(None), _) => LOST,
         (Some(Some(Ordering::Less)), _) => RESET,
+        _ if late > 0 => LATE,
         (_, Some(Some(Ordering::Greater))) => AHEAD,
         _ => EXACT,
     }
@@ -146,11 +149,22 @@ impl CopyShareOffsets {
         let due = placed.clone().filter(|(id, one)| match own.get(id) {
             _ if stage == Some(GroupMove::Promoted) => false,
             Some(own) => one.replaces(*own, false),
-            None => true,
+            None => stage != Some(GroupMove::ReadsHere),
         });
-        let due: BTreeMap<_, _> = due.map(|(id, one)| (id, one.offset)).collect();
+        let mut due: BTreeMap<_, _> = due.map(|(id, one)| (id, one.offset)).collect();
+        let late = self.0.of_promoted.iter().filter_map(|one| {
+            let id = TopicIdPartition {
+                topic_id: image.topic(&one.partition.topic)?.id,
+                partition: one.partition.partition,
+            };
+            (own.get(&id) < Some(&one.offset)).then_some((id, one.offset))
+        });
+        let mut late: BTreeMap<_, _> = late.collect();
+        if stage.is_some_and(GroupMove::is_promoting) {
+            due.append(&mut late);
+        }
         let after = placed.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset));
-        let after = state(after);
+        let after = state(after, late.len());
         (due, after)
     }
 
@@ -236,10 +250,9 @@ impl CopyOffsets {
                     .map(|at| at.offset)
             };
             let is_late = |one: &CopiedOffset| one.is_late(coordinator, &group);
-            match state(offsets.iter().map(|one| (own(one), one.offset))) {
-                state if state == EXACT && of_promoted.iter().any(is_late) => LATE.into(),
-                state => state,
-            }
+            let (late, others): (Vec<_>, Vec<_>) = of_promoted.into_iter().partition(is_late);
+            let all = offsets.iter().chain(&others);
+            state(all.map(|one| (own(one), one.offset)), late.len())
         });
         let state = compare.await.map_err(|code| code.to_string())?;
         Ok(if has_members && [RESET, LOST, LATE].contains(&&*state) {

@@ -11,8 +11,10 @@ use futures::future::try_join_all;
 use minicbor::{Decode, Encode};
 use strandline_coordinator::{GroupCoordinator, GroupState};
 use strandline_metadata::link::{
-    COPIED_EPOCH, FaultKind, Link, LinkCommand, Mirror, PartitionFault, SkippedOffsets,
+    COPIED_EPOCH, FaultKind, Link, LinkCommand, Mirror, MirrorPartition, PartitionFault,
+    SkippedOffsets,
 };
+use strandline_node::runtime::clock::now_ms;
 use strandline_replica::peer::PeerRequest;
 use strandline_types::{OFFSETS_TOPIC, Offset, TopicIdPartition, TopicPartition};
 use strandline_wire::ErrorCode;
@@ -23,6 +25,8 @@ use crate::slot::Slot;
 use crate::{LinkError, Links};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// An accepted gap may grow for this time, because a live source deletes more before the copy goes on.
+const GROWTH_MS: i64 = 60_000;
 
 #[derive(Clone, Encode, Decode)]
 struct GapEnd {
@@ -96,6 +100,17 @@ fn readers(
     gaps.into_iter().filter_map(reader_of).collect()
 }
 
+fn lost(gap: SkippedOffsets) -> Fault {
+    Fault::Lost(gap.start_offset..gap.end_offset)
+}
+
+/// A new leader finds the same gap again.
+fn is_decided(known: &MirrorPartition, gap: SkippedOffsets) -> bool {
+    let may_grow = now_ms().saturating_sub(known.accepted_ms) < GROWTH_MS;
+    gap.end_offset <= known.skipped_end_offset
+        || may_grow && gap.start_offset < known.skipped_end_offset
+}
+
 impl Links {
     /// A mirror with its own retention keeps the records that the source deletes.
     pub(crate) fn follows_retention(&self, mirror: &Mirror) -> bool {
@@ -106,53 +121,72 @@ impl Links {
 
     /// Each slot has a gap. A slot that gets no decision finds its gap again.
     pub(crate) async fn decide_gaps(&self, link: &str, slots: &mut [Slot]) {
-        let mut gaps = Vec::new();
+        let mut skipped = Vec::new();
+        let mut unwanted = Vec::new();
         for slot in slots {
-            if let Some((gap, mirror)) = slot.gap.take().zip(slot.partition.mirror()) {
-                gaps.push((slot, gap, mirror));
-            }
+            let Some((gap, mirror)) = slot.gap.take().zip(slot.partition.mirror()) else {
+                continue;
+            };
+            let known = mirror.partition(slot.partition.id().partition);
+            let open = slot.partition.transactions.producers().len();
+            let objection = if known.is_some_and(|known| is_decided(known, gap)) {
+                skipped.push((slot, gap));
+                continue;
+            } else if !self.has_level_5() {
+                "only level 5 can skip them".into()
+            } else if gap.end_offset.saturating_sub(gap.start_offset) < open as i64 {
+                format!(
+                    "there is no room to abort all {open} open transactions, so some may stay open or get the wrong outcome"
+                )
+            } else if !self.follows_retention(&mirror) {
+                "the mirror would keep them".into()
+            } else {
+                unwanted.push((slot, gap));
+                continue;
+            };
+            self.stop_at(slot, gap, &objection).await;
         }
-        let ends = gaps.iter().map(|(slot, gap, _)| GapEnd {
+        self.skip(skipped).await;
+        if unwanted.is_empty() {
+            return;
+        }
+        let ends = unwanted.iter().map(|(slot, gap)| GapEnd {
             id: slot.partition.id(),
             name: slot.partition.topic_partition.clone(),
             end_offset: gap.end_offset,
         });
         let readers = self.readers_of(link, ends.collect()).await;
-        let mut skipped = Vec::new();
-        for (slot, gap, mirror) in gaps {
-            let id = slot.partition.id();
-            let lost = Fault::Lost(gap.start_offset..gap.end_offset);
-            let known = mirror.partition(id.partition);
-            let objection = match &readers {
-                _ if known.is_some_and(|known| gap.start_offset < known.skipped_end_offset) => None,
-                _ if !self.has_level_5() => Some("only level 5 can skip them".to_owned()),
-                _ if !self.follows_retention(&mirror) => Some("the mirror would keep them".into()),
-                Ok(readers) => readers
-                    .get(&id)
-                    .map(|group| format!("group {group} has not read them in this cluster")),
-                Err(error) => {
-                    let problem = format!("{lost}, and it is unknown who needs them: {error}");
-                    slot.defer(problem, RETRY);
-                    continue;
+        let mut unread = Vec::new();
+        for (slot, gap) in unwanted {
+            match readers.as_ref().map(|all| all.get(&slot.partition.id())) {
+                Ok(None) => unread.push((slot, gap)),
+                Ok(Some(group)) => {
+                    let objection = format!("group {group} has not read them in this cluster");
+                    self.stop_at(slot, gap, &objection).await;
                 }
-            };
-            let Some(objection) = objection else {
-                skipped.push((slot, gap));
-                continue;
-            };
-            let fault = PartitionFault {
-                kind: FaultKind::Gap(gap),
-                reason: format!("{lost}, and {objection}"),
-            };
-            slot.defer(fault.reason.clone(), RETRY);
-            self.fail_partition(slot, fault).await;
+                Err(error) => {
+                    let problem =
+                        format!("{}, and it is unknown who needs them: {error}", lost(gap));
+                    slot.defer(problem, RETRY);
+                }
+            }
         }
-        if !skipped.is_empty() {
-            self.skip(skipped).await;
-        }
+        self.skip(unread).await;
+    }
+
+    async fn stop_at(&self, slot: &mut Slot, gap: SkippedOffsets, objection: &str) {
+        let fault = PartitionFault {
+            kind: FaultKind::Gap(gap),
+            reason: format!("{}, and {objection}", lost(gap)),
+        };
+        slot.defer(fault.reason.clone(), RETRY);
+        self.fail_partition(slot, fault).await;
     }
 
     async fn skip(&self, skipped: Vec<(&mut Slot, SkippedOffsets)>) {
+        if skipped.is_empty() {
+            return;
+        }
         let gaps = skipped
             .iter()
             .map(|(slot, gap)| (slot.partition.id(), *gap));

@@ -34,6 +34,8 @@ const ACTIVE: &str = "followed: it has members at the source, or still commits t
 const QUIET: Duration = Duration::from_secs(5);
 const BEHIND: &str = "behind the source until the mirror has caught up";
 const MOVED: &str = "moved";
+pub(crate) const RETURNED: &str = "moved, with lower offsets than at the source";
+const STRANDED: &str = "stranded: it is active at the source, whose topics get no more records";
 
 /// A group at its last look.
 #[derive(Clone, Default)]
@@ -80,7 +82,8 @@ impl GroupCopier {
     ) -> (Result<SourceGroups, String>, Option<String>) {
         let mut mirrors = pass.image.links().mirrors_of(&pass.link.name);
         let is_moving = pass.link.moves().any(|(_, state)| state.is_promoting());
-        if !is_moving && !mirrors.any(|mirror| mirror.is_read_only()) {
+        // After a failover, nothing can be compared.
+        if !is_moving && !mirrors.any(|one| one.is_read_only() || !one.end_offsets.is_empty()) {
             return (Ok(SourceGroups::new()), None);
         }
         let mut listed = match pass.source.list_groups(pass.selection).await {
@@ -147,6 +150,13 @@ impl GroupCopier {
             }
             report.groups.push(GroupStatus { group, state });
         }
+        let is_checked = |name: &String| report.groups.iter().any(|one| one.group == *name);
+        let mut moves = pass.link.moves();
+        if let Some((name, _)) = moves.find(|(name, at)| at.is_promoting() && !is_checked(name)) {
+            obstacle = Some(format!(
+                "the source no longer lists group {name}, or the link excludes it"
+            ));
+        }
         pass.note_readers(&report.groups).await;
         (Ok(groups), obstacle)
     }
@@ -176,7 +186,7 @@ impl GroupPass<'_> {
         }
     }
 
-    /// `None` if the group has no offset that is still to be copied.
+    /// `None` if the group has no offset in a mirror.
     async fn copy_group(
         &self,
         name: &str,
@@ -212,7 +222,7 @@ impl GroupPass<'_> {
                 continue;
             };
             let up_to = |end: Offset| CopiedOffset {
-                is_changed: request.group_move == Some(GroupMove::PromotingAgain)
+                is_changed: self.is_promoting(name)
                     || seen.copied.get(partition).is_some_and(|last| last != at),
                 partition: partition.clone(),
                 offset: end.min(*at),
@@ -227,6 +237,9 @@ impl GroupPass<'_> {
             let own = self.progress.get(partition);
             let Some(own) = own.filter(|_| mirror.copies_partition(partition.partition)) else {
                 is_behind = true;
+                if mirror.state == MirrorState::Promoting {
+                    obstacle = Some(format!("the mirror {partition} has no leader"));
+                }
                 request.waiting.push(partition.clone());
                 continue;
             };
@@ -234,15 +247,19 @@ impl GroupPass<'_> {
             // Only an end that was read after an offset proves that the source lacks that offset too.
             let was_known = before.is_some_and(|before| before.offsets.get(partition) == Some(at));
             is_behind |= *at > end && !(was_known && self.ends.get(partition) == Some(&end));
-            if is_active && *at < end && mirror.state == MirrorState::Promoting {
+            let is_promoting = mirror.state == MirrorState::Promoting;
+            if is_promoting && is_active && *at < end {
                 obstacle = Some(format!(
                     "group {name} still consumes {partition} at the source"
                 ));
+            } else if is_promoting && *at > end && self.ends.get(partition) != Some(&end) {
+                obstacle = Some(format!("group {name} is {BEHIND}"));
             }
             copied.push((partition.clone(), *at));
             request.offsets.push(up_to(end));
         }
-        if request.offsets.is_empty() && request.waiting.is_empty() && !self.is_promoting(name) {
+        let is_followed = !request.offsets.is_empty() || !request.waiting.is_empty();
+        if !is_followed && request.of_promoted.is_empty() && !self.is_promoting(name) {
             return Ok(None);
         }
         let state = self.send(request, group.listed).await?;
@@ -263,10 +280,11 @@ impl GroupPass<'_> {
         let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
         let state = match (&*state, topics_outside(self.image, self.metadata, group)) {
             (LOST, _) => state,
+            (RESET | LATE, _) if has_moved => RETURNED.into(),
             _ if has_moved && is_active => format!("{MOVED}, but it is active at the source again"),
-            (RESET, _) if has_moved => format!("{MOVED}, with lower offsets than at the source"),
             _ if has_moved => MOVED.into(),
             (EXACT, _) if is_behind => BEHIND.into(),
+            (EXACT, _) if is_active && !is_followed => STRANDED.into(),
             (EXACT, _) if is_active => ACTIVE.into(),
             (EXACT, Some(outside)) => format!("partial: it also reads {outside}"),
             _ => state,

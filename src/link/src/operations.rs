@@ -226,6 +226,7 @@ impl Links {
             selection: &selection,
             metadata: &metadata,
             rejected: &rejected.collect(),
+            states: &[],
         };
         let objections = readiness.objections(&groups, hidden, None);
         let mut warnings = Vec::new();
@@ -233,6 +234,10 @@ impl Links {
             warnings.push(
                 "no topic that the link's user may describe matches the whole pattern".into(),
             );
+        }
+        if !self.has_level_5() {
+            let warning = "below level 5, a mirror fails when its source deletes records that are not yet copied, and a producer of the source that is not restarted can lose records here";
+            warnings.push(warning.into());
         }
         let unlisted = groups.as_ref().err();
         warnings.extend(unlisted.map(|problem| format!("the groups cannot be listed: {problem}")));

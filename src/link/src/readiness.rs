@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
-use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION};
 use strandline_metadata::link::{GroupMove, Link, Mirror};
 
+use crate::commits::{LATE, LOST, RESET};
 use crate::durability::replicas_of;
+use crate::groups::RETURNED;
 use crate::report::shortened_line;
 use crate::selection::Selection;
 use crate::source::SourceMetadata;
+use crate::status::GroupStatus;
 use crate::survey::{Hidden, SourceGroup, SourceGroups};
 use crate::sync::mirrors;
 
@@ -42,6 +44,8 @@ pub(crate) struct Readiness<'a> {
     pub metadata: &'a SourceMetadata,
     /// By topic, the reason why an attempt to add its mirror has failed.
     pub rejected: &'a BTreeMap<String, String>,
+    /// From the first broker's last pass.
+    pub states: &'a [GroupStatus],
 }
 
 impl Objection {
@@ -78,7 +82,7 @@ impl Objection {
 
     /// Whether the subject is a group.
     pub fn concerns_group(&self) -> bool {
-        ["partial", "active", "unchecked"].contains(&self.kind())
+        ["partial", "stale", "active", "unchecked"].contains(&self.kind())
     }
 
     /// Whether the next check may not find it, although nobody decides anything.
@@ -86,11 +90,13 @@ impl Objection {
         ["active", "unchecked"].contains(&self.kind())
     }
 
-    /// An operator accepts one objection by its name, or all of a kind.
+    /// An operator accepts one objection by its name, or all of a kind. A promotion never ends
+    /// without the offsets of all groups, so it is useless to accept that they are unchecked.
     pub fn is_among(&self, accepted: &[String]) -> bool {
-        accepted
-            .iter()
-            .any(|one| *one == self.name || one == self.kind())
+        self.kind() != "unchecked"
+            && accepted
+                .iter()
+                .any(|one| *one == self.name || one == self.kind())
     }
 }
 
@@ -120,14 +126,9 @@ impl Readiness<'_> {
     ) -> Vec<Objection> {
         let mut objections = self.of_topics();
         if let Some(scope) = scope {
-            let named = scope
-                .groups
-                .iter()
-                .filter_map(|name| groups.as_ref().ok()?.get(name));
-            let read: BTreeSet<_> = named.flat_map(SourceGroup::topics).collect();
-            objections.retain(|objection| {
-                let topic = objection.subject().unwrap_or_default();
-                scope.topics.contains(topic) || objection.kind() == "failed" && read.contains(topic)
+            objections.retain(|one| {
+                one.subject()
+                    .is_some_and(|topic| scope.topics.contains(topic))
             });
         }
         let mirrors = mirrors(self.image, &self.link.name);
@@ -145,7 +146,7 @@ impl Readiness<'_> {
                 objections.push(Objection::unchecked(&message));
             }
         }
-        objections.extend(self.of_link(hidden, scope));
+        objections.extend(of_hidden(hidden, scope));
         objections
     }
 
@@ -200,7 +201,9 @@ impl Readiness<'_> {
 
     fn of_group(&self, name: &str, group: &SourceGroup, scope: Option<&Scope>) -> Vec<Objection> {
         if let Err(error) = &group.offsets {
-            let message = format!("the offsets of group {name} cannot be read: {error}");
+            let message = format!(
+                "the offsets of group {name} cannot be read ({error}); allow Describe on it, or leave it out with `link alter --exclude-groups`"
+            );
             return vec![Objection::new("unchecked", name, message)];
         }
         let is_named = scope.is_some_and(|scope| scope.groups.contains(name));
@@ -211,6 +214,9 @@ impl Readiness<'_> {
         let switching = group.topics().into_iter().find(switches);
         let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
         let mut objections = Vec::new();
+        if is_named || switching.is_some() {
+            objections.extend(self.of_state(name, is_named));
+        }
         if let Some(outside) = topics_outside(self.image, self.metadata, group)
             && (is_named || switching.is_some() && !has_moved)
         {
@@ -228,25 +234,35 @@ impl Readiness<'_> {
         objections
     }
 
-    fn of_link(&self, hidden: Hidden, scope: Option<&Scope>) -> impl Iterator<Item = Objection> {
-        let all = [
-            (
-                hidden.topics && scope.is_none(),
-                "hidden-topics",
-                "the link's user may not describe all topics, so some that match may be missing",
-            ),
-            (
-                hidden.groups,
-                "hidden-groups",
-                "the link's user may not describe all groups, so their offsets may be missing",
-            ),
-            (
-                self.image.feature_level(STRANDLINE_VERSION) < LEVEL_5,
-                "producer-ids",
-                "below level 5, a producer of the source that is not restarted can lose records here",
-            ),
-        ];
-        let found = all.into_iter().filter(|(applies, ..)| *applies);
-        found.map(|(_, name, message)| Objection::of_link(name, message))
+    /// A group whose offsets here are known to be lower than at the source would repeat records.
+    fn of_state(&self, name: &str, is_named: bool) -> Option<Objection> {
+        let state = &*self.states.iter().find(|one| one.group == name)?.state;
+        let remedy = match state {
+            // The promotion of the group copies these.
+            LATE | RETURNED if is_named => return None,
+            LATE | RETURNED => "add it with --group to copy the source's offsets",
+            LOST | RESET if is_named => "its promotion would take the source's offsets",
+            LOST | RESET => "set its offsets here, or add it with --group to copy the source's",
+            _ => return None,
+        };
+        let message = format!("group {name} may repeat records ({state}); {remedy}");
+        Some(Objection::new("stale", name, message))
     }
+}
+
+fn of_hidden(hidden: Hidden, scope: Option<&Scope>) -> impl Iterator<Item = Objection> {
+    let all = [
+        (
+            hidden.topics && scope.is_none_or(|scope| !scope.groups.is_empty()),
+            "hidden-topics",
+            "the link's user may not describe all topics, so some that match, or that a group reads, may be missing",
+        ),
+        (
+            hidden.groups,
+            "hidden-groups",
+            "the link's user may not describe all groups, so their offsets may be missing",
+        ),
+    ];
+    let found = all.into_iter().filter(|(applies, ..)| *applies);
+    found.map(|(_, name, message)| Objection::of_link(name, message))
 }

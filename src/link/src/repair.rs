@@ -6,6 +6,7 @@ use strandline_metadata::link::{
 };
 use strandline_node::runtime::clock::now_ms;
 use strandline_types::{TopicIdPartition, TopicPartition};
+use strandline_wire::special_timestamp::EARLIEST;
 
 use crate::source::Source;
 use crate::sync::mirrors;
@@ -104,14 +105,25 @@ impl Links {
         fault: &PartitionFault,
     ) -> Result<(Repair, String), LinkError> {
         Ok(match fault.kind {
-            FaultKind::Gap(_) if self.follows_retention(mirror) => (
-                Repair::AcceptGap,
-                "the copy continues at the source's first record, and the mirror deletes its older records, as the source has".into(),
-            ),
-            FaultKind::Gap(_) => (
-                Repair::AcceptGap,
-                "the copy continues at the source's first record, and transactions that are open before the gap are aborted".into(),
-            ),
+            FaultKind::Gap(gap) => {
+                // The source has gone on deleting since the fault.
+                let topic = &*partition.topic;
+                let metadata = source.metadata(Some(&[topic.into()])).await.map_err(LinkError::Source)?;
+                let starts = source.topic_offsets(&metadata, &[topic], EARLIEST).await;
+                let silent = || LinkError::Source(format!("the leader of {partition} does not respond"));
+                let end_offset = gap.end_offset.max(*starts.get(partition).ok_or_else(silent)?);
+                let rest = if self.follows_retention(mirror) {
+                    "the mirror deletes its older records, as the source has"
+                } else {
+                    "transactions that are open before the gap are aborted"
+                };
+                let effect = format!(
+                    "the copy skips the offsets {} to {}, and {rest}",
+                    gap.start_offset,
+                    end_offset.saturating_sub(1)
+                );
+                (Repair::AcceptGap(end_offset, now_ms()), effect)
+            }
             FaultKind::Compacted => (
                 Repair::AcceptCompaction(now_ms()),
                 "the copy continues, and a key that was deleted meanwhile may keep its old value; `link verify` finds such keys".into(),
@@ -119,7 +131,7 @@ impl Links {
             FaultKind::Diverged => {
                 let offset = self.divergence_offset(source, partition).await?;
                 let effect = format!(
-                    "the mirror deletes its records from offset {offset} on, and copies the source's instead"
+                    "the mirror deletes its records from offset {offset} on, and copies the source's instead; a consumer here that has read further either reads again from there, or misses the new records below its offset"
                 );
                 (Repair::Truncate(offset), effect)
             }

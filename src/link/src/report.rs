@@ -12,13 +12,13 @@ use strandline_types::{Offset, TopicId};
 use crate::Links;
 use crate::commits::EXACT;
 use crate::readiness::Objection;
-use crate::status::GroupStatus;
+use crate::status::{GroupStatus, PEER_TIMEOUT};
 
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
 const MAX_LINE_BYTES: usize = 2 << 10;
 const MAX_GROUP_BYTES: usize = 4 << 20;
 /// For the end of the running pass, and for the next one.
-pub(crate) const FRESH_TIMEOUT: Duration = Duration::from_secs(30);
+const FRESH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same, if the last pass has failed: its report already says so.
 const INTERRUPTED_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -118,7 +118,7 @@ impl SyncReport {
     }
 
     /// An old report must not say that a group may move.
-    pub(crate) fn doubted_unless_fresh(mut self) -> Self {
+    fn doubted_unless_fresh(mut self) -> Self {
         if !self.is_fresh {
             let reason = "the source was not read again in time";
             for group in self.groups.iter_mut().filter(|group| group.state == EXACT) {
@@ -176,10 +176,6 @@ impl PeerRequest for SyncRequest {
 }
 
 impl SyncRequest {
-    pub(crate) fn fresh(link: &str) -> Self {
-        Self(link.to_owned(), Some(true))
-    }
-
     pub async fn serve(self, links: &Links) -> Result<Option<SyncReport>, Infallible> {
         let (link, asked) = (&self.0, Instant::now());
         let mut reports = links.reports.subscribe();
@@ -205,6 +201,25 @@ impl SyncRequest {
             is_fresh: is_fresh(&all),
             ..report.clone()
         }))
+    }
+}
+
+impl Links {
+    pub(crate) async fn fresh_report(&self, link: &str) -> SyncReport {
+        let request = SyncRequest(link.to_owned(), Some(true));
+        let timeout = FRESH_TIMEOUT.saturating_add(PEER_TIMEOUT);
+        let report = async {
+            let first = self.image().first_active_broker()?;
+            self.connections
+                .request(first, &request, timeout)
+                .await
+                .ok()?
+        };
+        let report = report.await.unwrap_or_else(|| SyncReport {
+            problems: vec!["the source has not been read yet".into()],
+            ..SyncReport::default()
+        });
+        report.doubted_unless_fresh()
     }
 }
 

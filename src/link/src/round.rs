@@ -160,7 +160,9 @@ impl Round {
             return Ok((vec![None; wanted.len()], true));
         }
         check("the source", response.error_code, None).map_err(describe)?;
-        Ok((session.partitions(response, &wanted), !throttled.is_zero()))
+        // A full incremental response may leave out a partition that it has never had.
+        let is_partial = !throttled.is_zero() || request.session_epoch > 0;
+        Ok((session.partitions(response, &wanted), is_partial))
     }
 
     /// The source's offsets in the partitions whose fetch offset is out of range.
@@ -295,7 +297,7 @@ async fn copy(
         known => known,
     };
     let known = mirror.partition(slot.partition.topic_partition.partition);
-    let accepted_ms = known.map_or(0, |known| known.compaction_accepted_ms);
+    let accepted_ms = known.map_or(0, |known| known.accepted_ms);
     let caught_up_ms = mirror.caught_up_ms.max(slot.progress.caught_up_ms);
     let lag_ms = asked_ms.saturating_sub(caught_up_ms.max(accepted_ms));
     let is_history = copier.end_offset() < history_end(mirror, &slot.partition);

@@ -14,12 +14,12 @@ use strandline_replica::peer::PeerRequest;
 use strandline_types::{Offset, TimestampMs, TopicPartition};
 
 use crate::readiness::Objection;
-use crate::report::{FRESH_TIMEOUT, SyncReport, SyncRequest};
+use crate::report::SyncReport;
 use crate::sync::{mirrors, partitions_of};
 use crate::{LinkError, Links};
 use strandline_node::runtime::clock::now_ms;
 
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -216,19 +216,7 @@ impl Links {
     }
 
     async fn status_of(&self, link: &Link) -> LinkStatus {
-        let request = SyncRequest::fresh(&link.name);
-        let report = async {
-            let first = self.image().first_active_broker()?;
-            self.connections
-                .request(first, &request, FRESH_TIMEOUT.saturating_add(PEER_TIMEOUT))
-                .await
-                .ok()?
-        };
-        let report = report.await.unwrap_or_else(|| SyncReport {
-            problems: vec!["the source has not been read yet".into()],
-            ..SyncReport::default()
-        });
-        let report = report.doubted_unless_fresh();
+        let report = self.fresh_report(&link.name).await;
         let progress = self.gather_progress(&link.name).await;
         let image = self.image();
         let link = image.links().link(&link.name).map_or(link, |link| link);

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
-use strandline_metadata::link::{LinkAction, LinkCommand};
+use strandline_metadata::link::{LinkAction, LinkCommand, MirrorState};
 
 use crate::readiness::{Objection, Readiness, Scope};
 use crate::selection::{Selection, compile};
 use crate::source::{Source, describe};
-use crate::survey::SourceGroups;
+use crate::survey::{SourceGroup, SourceGroups};
 use crate::sync::mirrors;
 use crate::{LinkError, Links};
 
@@ -26,7 +26,7 @@ pub struct PromotionRequest {
     pub is_dry_run: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct PromotionPlan {
     pub topics: BTreeSet<String>,
@@ -60,26 +60,35 @@ impl PromotionRequest {
     }
 }
 
-/// A misspelt group would be reported as moved, while the real one goes on at the source.
-fn check_known(
+/// A misspelt group would be reported as moved, while the real one goes on at the source. A group
+/// that reads a mirror which is not being copied would never get its offsets.
+fn check_groups(
     image: &ClusterImage,
     link: &str,
-    named: &BTreeSet<String>,
+    scope: &Scope,
     groups: &SourceGroups,
 ) -> Result<(), LinkError> {
-    let is_mirror = |topic: &&str| {
-        let mirror = image.topic(topic).and_then(|t| image.links().mirror(t.id));
-        mirror.is_some_and(|mirror| mirror.link == link)
-    };
-    let is_known = |name: &&String| {
-        let group = groups.get(*name);
-        group.is_some_and(|group| group.offsets.is_err() || group.topics().iter().any(is_mirror))
-    };
-    named.iter().find(|name| !is_known(name)).map_or(Ok(()), |name| {
-        Err(LinkError::Invalid(format!(
-            "link {link} copies no offset of group {name}: the group has none in a mirror, or does not match the link's pattern"
-        )))
-    })
+    for name in &scope.groups {
+        let group = groups.get(name);
+        let topics = group.into_iter().flat_map(SourceGroup::topics);
+        let mirrors =
+            topics.filter_map(|topic| Some((topic, image.links().mirror(image.topic(topic)?.id)?)));
+        let mirrors: Vec<_> = mirrors.filter(|(_, mirror)| mirror.link == link).collect();
+        if mirrors.is_empty() && group.is_none_or(|group| group.offsets.is_ok()) {
+            return Err(LinkError::Invalid(format!(
+                "link {link} copies no offset of group {name}: the group has none in a mirror, or does not match the link's pattern"
+            )));
+        }
+        for (topic, mirror) in mirrors {
+            let is_paused = mirror.state == MirrorState::Paused && !scope.topics.contains(topic);
+            if is_paused || mirror.failure().is_some() {
+                return Err(LinkError::Invalid(format!(
+                    "group {name} reads {topic}, which is paused or has failed; resume or repair it first"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Links {
@@ -96,11 +105,15 @@ impl Links {
         let source = Source::open(&self.node, &link).await;
         let source = source.map_err(LinkError::Invalid)?;
         let metadata = source.metadata(None).await.map_err(LinkError::Source)?;
-        let (groups, hidden) = tokio::join!(source.groups(&selection), source.hidden());
+        let (groups, hidden, report) = tokio::join!(
+            source.groups(&selection),
+            source.hidden(),
+            self.fresh_report(name)
+        );
         let hidden = hidden.map_err(|error| LinkError::Source(describe(error)))?;
         let (image, link) = (self.image(), self.link(name)?);
         if let Some((scope, groups)) = scope.as_ref().zip(groups.as_ref().ok()) {
-            check_known(&image, name, &scope.groups, groups)?;
+            check_groups(&image, name, scope, groups)?;
         }
         let readiness = Readiness {
             image: &image,
@@ -108,8 +121,15 @@ impl Links {
             selection: &selection,
             metadata: &metadata,
             rejected: &BTreeMap::new(),
+            states: &report.groups,
         };
-        let found = readiness.objections(&groups, hidden, scope.as_ref());
+        let mut found = readiness.objections(&groups, hidden, scope.as_ref());
+        // Release 0.1.3 never has a fresh report, and knows no state that is an objection.
+        if !report.is_fresh && self.has_level_5() {
+            found.push(Objection::unchecked(
+                "the offsets of the groups were not compared in time",
+            ));
+        }
         let (accepted, objections): (Vec<_>, Vec<_>) = found
             .into_iter()
             .partition(|one| one.is_among(&request.accepted));

@@ -1,7 +1,7 @@
 //! The first broker's work for one link: new topics and partitions, settings, committed offsets and
 //! promotions. Two brokers may do this work at once, because every step can be repeated.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ use crate::status::Progress;
 use crate::survey::Hidden;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Unless a status, a promotion or a change of the link needs them earlier.
+/// Unless a promotion or a change of the link needs them earlier.
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(30);
 const PROMOTION_INTERVAL: Duration = Duration::from_millis(500);
 /// The lag is compared with its value at least this long ago.
@@ -38,16 +38,16 @@ pub(crate) struct Synchroniser {
     source: Option<Source>,
     selection: Option<Selection>,
     followed: Option<Followed>,
+    hidden: Option<Hidden>,
     groups: GroupCopier,
     promotion: Promotion,
     /// The older and the newer measurement of the lag.
     lags: Option<[(Instant, i64); 2]>,
 }
 
-/// The last look at the source's settings and ACLs, which take most of an idle link's bytes.
+/// The last look at the source's settings, which take most of an idle link's bytes.
 struct Followed {
     at: Instant,
-    hidden: Hidden,
     /// By topic. `None` until the settings are read.
     problems: Option<BTreeMap<String, String>>,
 }
@@ -98,6 +98,7 @@ impl Synchroniser {
             source: None,
             selection: None,
             followed: None,
+            hidden: None,
             groups: GroupCopier::default(),
             promotion: Promotion::default(),
             lags: None,
@@ -121,9 +122,10 @@ impl Synchroniser {
                     || mirrors.any(|mirror| mirror.state == MirrorState::Promoting)
             });
             if let Some(link) = link {
-                if is_promoting || reports.borrow().is_wanted(&self.name) {
-                    self.followed = None;
-                }
+                self.followed.take_if(|_| is_promoting);
+                // The source may log each denied probe.
+                self.hidden
+                    .take_if(|_| reports.borrow().is_wanted(&self.name));
                 self.report(link, began).await;
             } else {
                 self.links.reports.send_modify(|all| all.forget(&self.name));
@@ -187,9 +189,12 @@ impl Synchroniser {
             Some(followed) => followed,
             None => Followed {
                 at: Instant::now(),
-                hidden: source.hidden().await.map_err(describe)?,
                 problems: None,
             },
+        };
+        let hidden = match self.hidden {
+            Some(hidden) => hidden,
+            None => *self.hidden.insert(source.hidden().await.map_err(describe)?),
         };
         let rejected = self
             .follow_topics((link, selection), (source, &metadata), &mut followed)
@@ -271,8 +276,9 @@ impl Synchroniser {
             selection,
             metadata: &metadata,
             rejected: &rejected,
+            states: &report.groups,
         };
-        report.objections = readiness.objections(&groups, followed.hidden, None);
+        report.objections = readiness.objections(&groups, hidden, None);
         let missing = report.objections.iter().filter(|one| {
             one.kind() == "missing"
                 && one
@@ -291,6 +297,11 @@ impl Synchroniser {
         let (mut ends, mut progress, mut began) = (ends, progress, Instant::now());
         if !promoting.is_empty() {
             progress = self.links.gather_progress(&link.name).await;
+            let promoting: BTreeSet<_> = promoting.iter().map(|(_, topic)| &*topic.name).collect();
+            let names: Vec<_> = names
+                .into_iter()
+                .filter(|name| promoting.contains(name))
+                .collect();
             began = Instant::now();
             ends = source.topic_offsets(&metadata, &names, LATEST).await;
         }

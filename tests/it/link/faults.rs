@@ -92,7 +92,7 @@ async fn each_change_of_the_source_fails_only_its_own_mirror() {
     assert!(values_of(&target, "taken").await == own);
     rejects(
         &target,
-        "POST /links/state?name=old&action=promote",
+        "POST /links/state?name=old&action=promote&accept=[%22missing%22]",
         "has failed",
     )
     .await;

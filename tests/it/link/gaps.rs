@@ -67,7 +67,12 @@ async fn a_mirror_skips_what_it_would_have_deleted_unless_a_group_here_needs_it(
     shows(&http, "/mirrors/0/state", "failed").await;
     // The gap grows while the operator thinks.
     outrun(&source, "needed").await;
-    post(&target, "/links/repair?name=old&execute=true").await;
+    let repaired = post(&target, "/links/repair?name=old&execute=true").await;
+    assert!(
+        repaired[0]["repair"]
+            .to_string()
+            .contains("skips the offsets 20 to 59")
+    );
     becomes_equal(&source.address(), &target.address(), "needed").await;
     let (_, links) = request(&http, "GET /links", "").await;
     let skipped = [0, 1].map(|index| links[0]["mirrors"][index]["skipped_offsets"].clone());

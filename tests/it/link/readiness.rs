@@ -88,10 +88,8 @@ async fn a_link_of_level_4_keeps_its_topics_and_names_the_others() {
     )
     .await;
     let plan = post(&target, CREATE).await;
-    assert_eq!(
-        names(&plan["objections"]),
-        ["missing:__connect", "producer-ids"]
-    );
+    assert_eq!(names(&plan["objections"]), ["missing:__connect"]);
+    assert!(plan["warnings"].to_string().contains("below level 5"));
     wait_for_offset(&target, "a", LATEST, 10).await;
 
     assert!(

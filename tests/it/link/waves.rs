@@ -28,6 +28,7 @@ async fn a_service_moves_with_its_output_reads_on_in_a_mirror_and_moves_again_af
     becomes_equal(&source.address(), &target.address(), "a").await;
 
     commit(&target, "a", 95).await;
+    commit(&target, "b", 85).await;
     commit(&source, "a", 105).await;
     commit(&source, "b", 100).await;
     shows(
@@ -37,7 +38,13 @@ async fn a_service_moves_with_its_output_reads_on_in_a_mirror_and_moves_again_af
     )
     .await;
     is_at(&target, "a", 95).await;
-    is_at(&target, "b", 80).await;
+    is_at(&target, "b", 85).await;
+    rejects(
+        &target,
+        "POST /links/state?name=old&action=promote",
+        "stale:g",
+    )
+    .await;
     post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
     shows(&http, "/promoted_groups", "g").await;
     is_at(&target, "a", 105).await;
@@ -72,6 +79,23 @@ async fn a_running_group_is_neither_left_behind_nor_moved_and_a_write_cancels_al
     let (_, links) = request(&http, "GET /links", "").await;
     let groups = json!([links[0]["promoting_groups"], links[0]["promoted_groups"]]);
     assert_eq!(groups, json!([[], []]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_reads_a_promoted_topic_at_the_source_is_late_until_it_is_promoted() {
+    let (source, target) = linked().await;
+    let http = target.http_address();
+    post(&target, "/links/promotion?name=old&topic_pattern=a%7Cb").await;
+    act(&target, "pause&topic=b").await;
+    shows(&http, "/mirrors/0/cancellation", "an operator").await;
+    act(&target, "promote").await;
+    shows(&http, "/mirrors/1/state", "promoted").await;
+    commit(&source, "b", 100).await;
+    shows(&http, "/groups/0/state", "late").await;
+    is_at(&target, "b", 80).await;
+    post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
+    shows(&http, "/groups/0/state", "moved").await;
+    is_at(&target, "b", 100).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -213,6 +213,7 @@ impl Links {
             selection: &Selection::of(&link)?,
             metadata: &metadata,
             rejected: &BTreeMap::new(),
+            states: &[],
         };
         let objections = readiness.of_topics().into_iter();
         Ok(objections.filter(Objection::concerns_records).collect())

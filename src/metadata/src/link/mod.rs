@@ -123,7 +123,7 @@ impl Link {
         let pending: Vec<_> = pending.map(|(group, at)| (group.clone(), at)).collect();
         for (group, state) in &pending {
             let was_promoted = *state == GroupMove::PromotingAgain;
-            self.set_move(group, was_promoted.then_some(GroupMove::Promoted));
+            self.set_move(group, was_promoted.then_some(GroupMove::ReadsHere));
         }
         !pending.is_empty()
     }

@@ -13,12 +13,12 @@ pub struct MirrorPartition {
     /// The number of offsets that the source has deleted before they were copied.
     #[n(1)]
     pub skipped_offsets: i64,
-    /// The end of the last gap. A gap that begins below it may grow until the copy goes on.
+    /// The end of the last gap.
     #[n(2)]
     pub skipped_end_offset: Offset,
-    /// An operator has accepted that tombstones from before this time may be missing.
+    /// An operator has accepted that records or tombstones from before this time may be missing.
     #[n(3)]
-    pub compaction_accepted_ms: TimestampMs,
+    pub accepted_ms: TimestampMs,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -53,8 +53,9 @@ pub struct SkippedOffsets {
 /// An operator's decision about a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Repair {
+    /// Up to this offset, at this time.
     #[n(0)]
-    AcceptGap,
+    AcceptGap(#[n(0)] Offset, #[n(1)] TimestampMs),
     /// At this time.
     #[n(1)]
     AcceptCompaction(#[n(0)] TimestampMs),

@@ -146,11 +146,13 @@ impl<'a> Worker<'a> {
             self.repair_gap()?;
         }
         self.commit_at_source()?;
+        let accept = format!("accept=[%22stale:{RESET}%22]");
         if self.rng.random() {
-            self.change_link("promote")?;
+            self.change_link(&format!("promote&{accept}"))?;
         } else {
-            let path =
-                format!("/links/promotion?name=old&topic_pattern=.*&groups=[%22{FOLLOWED}%22]");
+            let path = format!(
+                "/links/promotion?name=old&topic_pattern=.*&groups=[%22{FOLLOWED}%22]&{accept}"
+            );
             self.client.retry("a promotion with a group", |client| {
                 let plan = client.call_route("POST", &path)?;
                 ensure!(

@@ -70,7 +70,7 @@ pub enum LinkCommand {
     },
 }
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct Output {
     /// Print JSON.
     #[arg(long)]

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use strandline_broker::links::{LinkStatus, Objection, PromotionPlan};
 
-use super::{Output, output};
+use super::{Output, Selection, output};
 use crate::commands::{print, with_spinner};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -59,7 +59,12 @@ pub(super) async fn run(arguments: Promote) -> Result<(), String> {
     ];
     let plan = loop {
         let checking = output.pages.call("POST", "/links/promotion", &parameters);
-        let plan: PromotionPlan = with_spinner("checking the source", checking).await?;
+        let plan: PromotionPlan = match with_spinner("checking the source", checking).await {
+            Err(error) if error.contains("responded with 404") => {
+                arguments.begin_unchecked().await?
+            }
+            plan => plan?,
+        };
         let may_pass =
             !plan.objections.is_empty() && plan.objections.iter().all(Objection::may_pass);
         if !may_pass || arguments.dry_run || began.elapsed() >= *timeout {
@@ -111,6 +116,29 @@ pub(super) async fn run(arguments: Promote) -> Result<(), String> {
         Ok(())
     } else {
         Err("the mirrors are promoted, but the source has more: see the status above".into())
+    }
+}
+
+impl Promote {
+    /// On a broker of release 0.1.3, which has no check, and promotes one topic or all.
+    async fn begin_unchecked(&self) -> Result<PromotionPlan, String> {
+        if self.topic.len() > 1 || self.topics.is_some() || !self.group.is_empty() || self.dry_run {
+            return Err("these options need a broker of release 0.1.4 or later".into());
+        }
+        let only = self.topic.first();
+        let selection = Selection {
+            name: self.name.clone(),
+            topic: only.cloned(),
+            output: self.output.clone(),
+        };
+        let links = selection.act("promote").await?;
+        Ok(PromotionPlan {
+            topics: selection
+                .mirrors(&links)
+                .map(|one| one.topic.clone())
+                .collect(),
+            ..PromotionPlan::default()
+        })
     }
 }
 

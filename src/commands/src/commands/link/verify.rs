@@ -40,9 +40,19 @@ pub(super) async fn run(Verify { selection, sample }: Verify) -> Result<(), Stri
         ("id", Some(&id)),
     ];
     let address = pages.live_address().await;
-    let topics: Vec<VerifiedTopic> = tokio::select! {
-        topics = pages.call_at(address, "POST", "/links/verify", &parameters) => topics?,
+    let topics = tokio::select! {
+        topics = pages.call_at(address, "POST", "/links/verify", &parameters) => topics,
         never = show_progress(pages, address, &id) => match never {},
+    };
+    let topics: Vec<VerifiedTopic> = match topics {
+        // Release 0.1.3 reports no progress.
+        Err(error) if error.contains("unknown field `id`") => {
+            let [known @ .., _] = &parameters;
+            pages
+                .call_at(address, "POST", "/links/verify", known)
+                .await?
+        }
+        topics => topics?,
     };
     print(&topics, selection.output.json, |topics| {
         output::verification(topics)

@@ -67,9 +67,12 @@ pub(super) fn repair(
     partition.fault = None;
     let mut records = Vec::new();
     match (fault.kind, repair) {
-        (FaultKind::Gap(gap), Repair::AcceptGap) => partition.skip(gap),
+        (FaultKind::Gap(gap), Repair::AcceptGap(end_offset, time_ms)) => {
+            partition.skip(SkippedOffsets { end_offset, ..gap });
+            partition.accepted_ms = time_ms;
+        }
         (FaultKind::Compacted, Repair::AcceptCompaction(time_ms)) => {
-            partition.compaction_accepted_ms = time_ms;
+            partition.accepted_ms = time_ms;
         }
         (FaultKind::Diverged, Repair::Truncate(_)) if has_failed => {
             let reason =

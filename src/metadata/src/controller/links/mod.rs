@@ -295,7 +295,10 @@ fn act(image: &ClusterImage, action: LinkAction, name: &str, topic: Option<&str>
     let mut records = Vec::new();
     let ends_promotion =
         topic.is_none() || chosen.iter().any(|m| m.state == MirrorState::Promoting);
-    if action != LinkAction::Promote && ends_promotion && link.cancel_moves() {
+    let has_groups = action != LinkAction::Promote && ends_promotion && link.cancel_moves();
+    // A failover of the mirror that holds a promotion back lets the other topics go on.
+    let is_stopped = matches!(action, LinkAction::Pause | LinkAction::Resume) && topic.is_some();
+    if has_groups || ends_promotion && is_stopped {
         let others = image.links.mirrors_of(name).map(|mirror| mirror.topic_id);
         records = promotion::cancel(image, others, "an operator has changed its link");
         records.push(link_record(link.clone()));

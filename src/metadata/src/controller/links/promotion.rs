@@ -73,7 +73,7 @@ pub(super) fn cancel_with_failed(image: &ClusterImage, failed: &Mirror) -> Vec<C
     cancel(image, others, &reason)
 }
 
-/// Changes nothing unless the first broker has checked exactly the groups that are being promoted.
+/// Changes nothing unless the first broker has checked exactly the topics and groups that are being promoted.
 pub(super) fn finish(
     image: &ClusterImage,
     ends: &EndOffsets,
@@ -92,7 +92,13 @@ pub(super) fn finish(
     };
     let checked = groups.into_iter().flat_map(|(_, groups)| groups);
     let pending = link.moves().filter(|(_, state)| state.is_promoting());
-    if !ends.iter().all(is_ready) || !pending.map(|(group, _)| group).eq(checked.clone()) {
+    let mut mirrors = image.links.mirrors_of(&link.name);
+    let has_more =
+        mirrors.any(|m| m.state == MirrorState::Promoting && !ends.contains_key(&m.topic_id));
+    if has_more
+        || !ends.iter().all(is_ready)
+        || !pending.map(|(group, _)| group).eq(checked.clone())
+    {
         return Vec::new();
     }
     let mut link = link.clone();
