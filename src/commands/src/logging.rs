@@ -5,8 +5,9 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use strandline_broker::log_levels::{self, with_moved_modules};
+use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -43,7 +44,9 @@ pub fn start(json: bool, default: &str, writer: Option<Arc<LogWriter>>) {
         }
     };
     let (filter, handle) = reload::Layer::new(EnvFilter::new(with_moved_modules(&levels)));
-    let registry = tracing_subscriber::registry().with(filter);
+    let registry = tracing_subscriber::registry()
+        .with(filter)
+        .with(filter_fn(may_be_logged));
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let writer = writer.map_or_else(|| BoxMakeWriter::new(std::io::stderr), BoxMakeWriter::new);
     let lines = fmt::layer().with_writer(writer).with_ansi(colours);
@@ -58,6 +61,12 @@ pub fn start(json: bool, default: &str, writer: Option<Arc<LogWriter>>) {
         let filter = EnvFilter::try_new(with_moved_modules(changed)).map_err(|e| e.to_string())?;
         handle.reload(filter).map_err(|e| e.to_string())
     });
+}
+
+/// Caps AWS's SDK at debug, whatever levels are set. The trace events of `aws_sigv4` and `aws_smithy_runtime` print
+/// requests with their session tokens, and those of `aws_config` the arguments of a credential process.
+fn may_be_logged(metadata: &Metadata<'_>) -> bool {
+    *metadata.level() != Level::TRACE || !metadata.target().starts_with("aws_")
 }
 
 /// Levels for modules only apply on top of the defaults, so that they do not silence the rest.
@@ -123,6 +132,19 @@ fn mistake(levels: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_level_enables_the_trace_events_of_aws() {
+        let subscriber = tracing_subscriber::registry()
+            .with(EnvFilter::new("trace,aws_sigv4::http_request=trace"))
+            .with(filter_fn(may_be_logged));
+        tracing::subscriber::with_default(subscriber, || {
+            assert!(!tracing::enabled!(target: "aws_sigv4::http_request", Level::TRACE));
+            assert!(!tracing::enabled!(target: "aws_smithy_runtime::client", Level::TRACE));
+            assert!(tracing::enabled!(target: "aws_sigv4::http_request", Level::DEBUG));
+            assert!(tracing::enabled!(target: "strandline_broker", Level::TRACE));
+        });
+    }
 
     #[test]
     fn a_level_for_one_module_keeps_the_default_of_the_others() {

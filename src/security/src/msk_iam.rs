@@ -4,6 +4,7 @@
 //! Each connection signs a new token, so only the credentials are cached. MSK ends a session when
 //! its credentials expire, and the client replaces the connection before that.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use aws_config::default_provider::region::DefaultRegionChain;
@@ -21,8 +22,9 @@ use aws_sigv4::sign::v4::SigningParams;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use strandline_types::Secret;
+use strandline_types::sync::Mutex;
 use thiserror::Error;
-use tokio::sync::Mutex;
+use tokio::time::timeout;
 use url::form_urlencoded::byte_serialize;
 
 use crate::client_security::ClientSecurityError;
@@ -35,7 +37,7 @@ const HANDLER_PACKAGE: &str = "software.amazon.msk.auth.iam.";
 const TOKEN_LIFETIME: Duration = Duration::from_mins(15);
 /// Credentials are loaded again after this time, so that rotated keys take effect.
 const RELOAD_INTERVAL: Duration = Duration::from_mins(5);
-/// The least time between two loads while the known credentials are valid.
+/// The pause after a failed load while the known credentials are valid.
 const RELOAD_BACKOFF: Duration = Duration::from_secs(10);
 /// Less than a connection may take to authenticate, so that the error names AWS.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(8);
@@ -64,9 +66,13 @@ pub(crate) enum IamError {
 
 pub(crate) struct IamSigner {
     pub options: IamOptions,
+    cache: Arc<CredentialCache>,
     /// Locked during a load, so that new connections share one request to AWS.
-    cached: Mutex<Option<CachedCredentials>>,
+    loading: Arc<tokio::sync::Mutex<()>>,
 }
+
+#[derive(Default)]
+struct CredentialCache(Mutex<Option<CachedCredentials>>);
 
 #[derive(Clone)]
 struct CachedCredentials {
@@ -155,7 +161,8 @@ impl IamSigner {
     pub fn new(options: IamOptions) -> Self {
         Self {
             options,
-            cached: Mutex::new(None),
+            cache: Arc::default(),
+            loading: Arc::default(),
         }
     }
 
@@ -163,38 +170,80 @@ impl IamSigner {
     #[expect(clippy::disallowed_methods, reason = "a signature has a date")]
     pub async fn token(&self, host: &str) -> Result<Secret, IamError> {
         let region = region_of(host).map(|name| Region::new(name.to_owned()));
-        let cached = self.credentials(region.clone(), SystemTime::now()).await?;
+        let options = self.options.clone();
+        let of_host = region.clone();
+        let load = Box::pin(async move { options.load(of_host).await });
+        let cached = self.credentials(load, SystemTime::now()).await?;
         let region = region.unwrap_or(cached.region);
         signed_token(cached.credentials, region.as_ref(), SystemTime::now())
     }
 
-    /// Credentials that are still valid stay in use while AWS fails.
+    /// Returns valid credentials at once, and runs `load` in the background if their reload is due.
+    #[expect(clippy::disallowed_methods, reason = "LOAD_TIMEOUT ends the task")]
     async fn credentials(
         &self,
-        region: Option<Region>,
+        load: impl Future<Output = Result<(Credentials, Region), IamError>> + Send + 'static,
         now: SystemTime,
     ) -> Result<CachedCredentials, IamError> {
-        let deadline = tokio::time::Instant::now() + LOAD_TIMEOUT;
-        let mut cached = self.cached.lock().await;
-        cached.take_if(|known| known.credentials.expiry().is_some_and(|at| at <= now));
-        if let Some(known) = cached.as_mut() {
-            if Instant::now() < known.reload_at {
-                return Ok(known.clone());
+        if let Some(known) = self.cache.valid_at(now) {
+            if known.reload_at <= Instant::now()
+                && let Ok(guard) = self.loading.clone().try_lock_owned()
+            {
+                let cache = self.cache.clone();
+                tokio::spawn(async move {
+                    match timeout(LOAD_TIMEOUT, load)
+                        .await
+                        .unwrap_or(Err(IamError::Timeout))
+                    {
+                        Ok((credentials, region)) => {
+                            cache.store(credentials, region, now);
+                        }
+                        Err(error) => {
+                            tracing::warn!(%error, "the cached AWS credentials stay in use");
+                            cache.postpone_reload();
+                        }
+                    }
+                    drop(guard);
+                });
             }
-            known.reload_at = Instant::now() + RELOAD_BACKOFF;
+            return Ok(known);
         }
-        let loading = tokio::time::timeout_at(deadline, Box::pin(self.options.load(region)));
-        match loading.await.unwrap_or(Err(IamError::Timeout)) {
-            Ok((credentials, region)) => {
-                let reload_at = Instant::now().checked_add(reload_after(credentials.expiry(), now));
-                let loaded = CachedCredentials {
-                    reload_at: reload_at.unwrap_or_else(Instant::now),
-                    credentials,
-                    region,
-                };
-                Ok(cached.insert(loaded).clone())
+        let loaded = timeout(LOAD_TIMEOUT, async {
+            let _guard = self.loading.lock().await;
+            if let Some(known) = self.cache.valid_at(now) {
+                return Ok(known);
             }
-            Err(error) => cached.clone().ok_or(error),
+            load.await
+                .map(|(credentials, region)| self.cache.store(credentials, region, now))
+        });
+        loaded.await.unwrap_or(Err(IamError::Timeout))
+    }
+}
+
+impl CredentialCache {
+    fn valid_at(&self, now: SystemTime) -> Option<CachedCredentials> {
+        let known = self.0.lock().clone();
+        known.filter(|known| known.credentials.expiry().is_none_or(|at| at > now))
+    }
+
+    fn store(
+        &self,
+        credentials: Credentials,
+        region: Region,
+        now: SystemTime,
+    ) -> CachedCredentials {
+        let loaded = CachedCredentials {
+            reload_at: Instant::now() + reload_after(credentials.expiry(), now),
+            credentials,
+            region,
+        };
+        *self.0.lock() = Some(loaded.clone());
+        loaded
+    }
+
+    fn postpone_reload(&self) {
+        if let Some(known) = self.0.lock().as_mut() {
+            known.reload_at = Instant::now() + RELOAD_BACKOFF;
         }
     }
 }
@@ -288,6 +337,32 @@ mod tests {
             let (signed, _) = url.split_once("&User-Agent=strandline%2F").unwrap();
             assert_eq!(signed, format!("{start}{rest}"));
         }
+    }
+
+    #[tokio::test]
+    async fn valid_credentials_do_not_wait_for_the_one_reload() {
+        let keys = |id: &str| Credentials::new(id, "s", None, None, "test");
+        let region = || Region::new("eu-west-1");
+        let now = SystemTime::UNIX_EPOCH;
+        let signer = IamSigner::new(IamOptions::default());
+        *signer.cache.0.lock() = Some(CachedCredentials {
+            credentials: keys("old"),
+            region: region(),
+            reload_at: Instant::now(),
+        });
+        let mut sources = Vec::new();
+        for _ in 0..2 {
+            let (source, loaded) = tokio::sync::oneshot::channel::<(Credentials, Region)>();
+            sources.push(source);
+            let load = async move { loaded.await.map_err(|_| IamError::Timeout) };
+            let known = timeout(Duration::ZERO, signer.credentials(load, now)).await;
+            assert_eq!(known.unwrap().unwrap().credentials.access_key_id(), "old");
+        }
+        assert!(sources[1].is_closed(), "a second reload has started");
+        sources.remove(0).send((keys("new"), region())).unwrap();
+        drop(timeout(LOAD_TIMEOUT, signer.loading.lock()).await.unwrap());
+        let known = signer.cache.valid_at(now).unwrap();
+        assert_eq!(known.credentials.access_key_id(), "new");
     }
 
     #[test]
