@@ -94,6 +94,8 @@ way_back_after_a_link() {
     check "back: a record of 2 MB" kcat -b "$BOOTSTRAP" -P -t wave-large -X message.max.bytes=3000000 "$WORK/large"
     check "back: a new topic" "${create[@]}" "$BOOTSTRAP" --topic wave-new
     check "back: its first records" write_numbers "$BOOTSTRAP" wave-new 1 500
+    check "back: a name that MirrorMaker excludes by default" "${create[@]}" "$BOOTSTRAP" --topic wave-new.replica
+    check "back: records under that name" write_numbers "$BOOTSTRAP" wave-new.replica 1 10
 
     sed -n 's/^strandline.link.old.//p' <<<"$LINK_SETTINGS" >"$WORK/kafka-client.properties"
     echo ssl.truststore.type=PEM >>"$WORK/kafka-client.properties"
@@ -117,6 +119,7 @@ way_back_after_a_link() {
     check "back: Kafka has the committed transactions" wait_for is_copied_back wave-payments 4
     check "back: Kafka has the record of 2 MB" wait_for is_copied_back wave-large 11
     check "back: Kafka has all of the new topic" wait_for is_copied_back wave-new 500
+    check "back: Kafka has the topic whose name ends in .replica" wait_for is_copied_back wave-new.replica 10
     check "back: MirrorMaker stops" stops_by_sigterm 2
     check "back: orders while MirrorMaker is down" write_numbers "$BOOTSTRAP" wave-orders 5001 6000
     start_mirror_maker "$WORK/wave"

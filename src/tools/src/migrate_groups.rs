@@ -113,8 +113,13 @@ impl ClientFiles {
                 .map(String::from),
             ];
             let mut failed = 0;
+            let mut without_offsets = Vec::new();
             for group in &groups {
                 let mut translated = translate(&from, &to, group, &options.prefix).await?;
+                if translated.is_empty() {
+                    without_offsets.push(group.as_str());
+                    continue;
+                }
                 keep_what_is_further(&to, group, &mut translated).await?;
                 let offsets: BTreeMap<Key, i64> = translated
                     .iter()
@@ -153,10 +158,24 @@ impl ClientFiles {
             for row in &rows {
                 println!("{}", line(&row.each_ref().map(String::as_str), &widths));
             }
+            let mut faults = Vec::new();
             if failed > 0 {
-                return Err(Failure::stderr(format!(
+                faults.push(format!(
                     "{failed} offsets were not migrated; the last column says why"
-                )));
+                ));
+            }
+            if options.group.is_empty() {
+                if without_offsets.len() == groups.len() {
+                    eprintln!("No group has a committed offset in --from.");
+                }
+            } else if !without_offsets.is_empty() {
+                faults.push(format!(
+                    "these groups have no committed offset in --from: {}",
+                    without_offsets.join(", ")
+                ));
+            }
+            if !faults.is_empty() {
+                return Err(Failure::stderr(faults.join("; ")));
             }
             if !options.execute {
                 eprintln!("Nothing is committed: --execute does that.");

@@ -26,7 +26,10 @@ pub(super) enum Verdict {
     /// Kafka has never had a record of the partition.
     New,
     Verified,
-    /// Retention or compaction has removed the last record on one side.
+    /// Strandline's log starts at Kafka's end, so the position skips no record.
+    Adjacent,
+    /// Retention or compaction has removed the last record on one side. The position is too high
+    /// if a producer has written to Kafka since the promotion.
     NotCompared,
     /// Strandline has deleted so many offsets that Kafka lacks.
     Gap(i64),
@@ -38,7 +41,7 @@ pub(super) enum Verdict {
 
 impl Verdict {
     pub fn is_problem(self) -> bool {
-        !matches!(self, Self::New | Self::Verified | Self::NotCompared)
+        !matches!(self, Self::New | Self::Verified | Self::Adjacent)
     }
 }
 
@@ -49,9 +52,10 @@ impl fmt::Display for Verdict {
         match self {
             Self::New => f.write_str("new"),
             Self::Verified => f.write_str("verified"),
-            Self::NotCompared => {
-                f.write_str("not compared: the last record is deleted on one side")
-            }
+            Self::Adjacent => f.write_str("adjacent: Strandline starts where Kafka ends"),
+            Self::NotCompared => f.write_str(
+                "not compared: the last record is deleted on one side; pass --accept-uncompared if no producer has written to Kafka since the promotion",
+            ),
             Self::Gap(count) => write!(
                 f,
                 "Strandline has deleted {count} offset(s) that Kafka lacks; --accept-gaps skips them"
@@ -73,14 +77,17 @@ impl Comparison<'_> {
         if let Some(position) = self.position.filter(|position| *position != kafka.end) {
             return Ok(Verdict::HasPosition(position));
         }
+        if kafka.end < strandline.start {
+            return Ok(Verdict::Gap(strandline.start - kafka.end));
+        }
         if kafka.end == 0 {
             return Ok(Verdict::New);
         }
         if kafka.end > strandline.end {
             return Ok(Verdict::KafkaIsAhead(strandline.end));
         }
-        if kafka.end < strandline.start {
-            return Ok(Verdict::Gap(strandline.start - kafka.end));
+        if kafka.end == strandline.start {
+            return Ok(Verdict::Adjacent);
         }
         match self
             .compare_last(kafka.start.max(strandline.start)..kafka.end)

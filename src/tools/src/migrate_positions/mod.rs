@@ -40,6 +40,10 @@ pub struct MigratePositions {
     /// Accepts that Kafka never gets the records that Strandline has already deleted.
     #[arg(long)]
     accept_gaps: bool,
+    /// Accepts partitions whose last record cannot be compared. MirrorMaker skips records there if a producer has
+    /// written to Kafka since the promotion.
+    #[arg(long)]
+    accept_uncompared: bool,
     /// Writes the positions to Kafka. Without it, they are only shown.
     #[arg(long)]
     execute: bool,
@@ -76,7 +80,11 @@ pub async fn run(options: &MigratePositions, source: &Target, target: &Target) -
     let mut problems = 0;
     for (key, verdict) in in_strandline.keys().zip(verdicts) {
         let start = in_kafka.get(key).map_or(0, |offsets| offsets.end);
-        let is_accepted = options.accept_gaps && matches!(verdict, Verdict::Gap(_));
+        let is_accepted = match verdict {
+            Verdict::Gap(_) => options.accept_gaps,
+            Verdict::NotCompared => options.accept_uncompared,
+            _ => false,
+        };
         problems += usize::from(verdict.is_problem() && !is_accepted);
         if start > 0 && !positions.contains_key(key) {
             missing.insert(key.clone(), start);
@@ -127,6 +135,11 @@ async fn select(
             "topic {name} is left out: MirrorMaker does not copy a topic with such a name"
         ));
     }
+    for name in &topics {
+        if let Some(caveat) = caveat_of(name) {
+            warn(&format!("topic {name} {caveat}"));
+        }
+    }
     if topics.is_empty() {
         return Err(Failure::stderr("no topic of --from matches --topics"));
     }
@@ -139,6 +152,16 @@ fn is_left_out(topic: &str) -> bool {
     topic.starts_with("__")
         || topic.starts_with('.')
         || own.is_some_and(|name| name.starts_with("mm2") || name.ends_with(".checkpoints"))
+}
+
+/// Limits of the replication policy, which `topics.exclude` does not lift.
+fn caveat_of(topic: &str) -> Option<&'static str> {
+    if topic.ends_with("heartbeats") {
+        return Some("does not keep its name: MirrorMaker copies it with the prefix `strandline.`");
+    }
+    let stem = topic.strip_suffix("internal")?;
+    stem.ends_with(['.', '-'])
+        .then_some("needs MirrorMaker 4.0 or later: older releases do not copy such a name")
 }
 
 /// The link and MirrorMaker would copy a mirror's records in a circle. Kafka's protocol shows a
@@ -219,4 +242,27 @@ async fn offsets(
         ))),
     };
     keys.into_iter().map(range_of).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_mirror_maker_treats_specially_are_recognized() {
+        for name in ["__a", ".a", "mm2-a.internal", "a.checkpoints.internal"] {
+            assert!(is_left_out(name), "{name}");
+        }
+        for (name, has_caveat) in [
+            ("a.internal", true),
+            ("a-internal", true),
+            ("device-heartbeats", true),
+            ("a.replica", false),
+            ("_schemas", false),
+            ("internal", false),
+        ] {
+            assert!(!is_left_out(name), "{name}");
+            assert_eq!(caveat_of(name).is_some(), has_caveat, "{name}");
+        }
+    }
 }

@@ -30,6 +30,18 @@ fn each_cluster_of_a_migration_gets_its_own_client_file() {
         );
         shell.fails(&format!("{line} --from-config absent"), "absent");
     }
+    let back = format!(
+        "strandline migrate groups --execute --from {to} --to {from} --from-config b/client.properties --to-config a/client.properties"
+    );
+    shell.fails(
+        &format!("{back} --group g --group typo"),
+        "no committed offset in --from: typo",
+    );
+    let printed = shell.ok(&format!(
+        "strandline kafka-consumer-groups --bootstrap-server {to} --command-config b/client.properties --delete --group g
+         {back}"
+    ));
+    assert!(printed.stderr.contains("No group has"), "{printed:?}");
 }
 
 /// Appends the values with timestamps of their own, so that equal values are equal records.
@@ -55,11 +67,14 @@ async fn positions_are_written_only_if_every_partition_continues_the_log_of_kafk
     let (_target, [to, _]) = BrokerProcess::dev(BINARY, &shell.0.path().join("b"), &[]);
     let link = format!("--override=strandline.link.old.bootstrap.servers={to}");
     let (_source, [from, http]) = BrokerProcess::dev(BINARY, &shell.0.path().join("a"), &[&link]);
-    let topics: [(&str, &[i64], &[i64]); 5] = [
+    let topics: [(&str, &[i64], &[i64]); 8] = [
         ("same", &[1, 2, 3], &[1, 2]),
         ("late", &[1, 2, 3], &[1, 9]),
         ("ahead", &[1], &[1, 2]),
         ("expired", &[1, 2, 3, 4], &[1]),
+        ("unseen", &[1, 2, 3, 4], &[]),
+        ("adjacent", &[1, 2, 3, 4], &[1, 2, 3]),
+        ("forgotten", &[1, 2, 3, 4], &[1, 8, 9]),
         ("mirrored", &[], &[1]),
     ];
     for (topic, in_strandline, in_kafka) in topics {
@@ -75,8 +90,12 @@ async fn positions_are_written_only_if_every_partition_continues_the_log_of_kafk
         }
     }
     shell.ok(&format!(
-        r#"echo '{{"partitions":[{{"topic":"expired","partition":0,"offset":3}}]}}' >gone
-         strandline kafka-delete-records --bootstrap-server {from} --offset-json-file gone
+        r#"expire() {{
+             printf '{{"partitions":[{{"topic":"%s","partition":0,"offset":3}}]}}' $2 >gone
+             strandline kafka-delete-records --bootstrap-server $1 --offset-json-file gone
+         }}
+         for topic in expired unseen adjacent; do expire {from} $topic; done
+         expire {to} forgotten
          strandline link create old --topics mirrored --http {http}
          timeout 60 sh -c 'until strandline kafka-topics --bootstrap-server {from} --list | grep mirrored; do sleep 0.1; done'"#
     ));
@@ -85,6 +104,8 @@ async fn positions_are_written_only_if_every_partition_continues_the_log_of_kafk
         ("same,late", "the records at offset 1 differ"),
         ("same,ahead", "Strandline ends at offset 1"),
         ("same,expired", "has deleted 2 offset(s)"),
+        ("same,unseen --accept-uncompared", "has deleted 3 offset(s)"),
+        ("same,forgotten --accept-gaps", "not compared"),
         ("'.*'", "leave them out of --topics: mirrored"),
         ("absent", "no topic of --from matches"),
         ("'('", "invalid regex"),
@@ -95,12 +116,14 @@ async fn positions_are_written_only_if_every_partition_continues_the_log_of_kafk
         &format!("{} same", command.replace(&to, &from)),
         "the same cluster",
     );
-    assert!(
-        shell
-            .ok(&format!("{command} same"))
-            .stdout
-            .contains("verified")
-    );
+    for (topics, state) in [
+        ("same", "verified"),
+        ("adjacent", "starts where Kafka ends"),
+        ("forgotten --accept-uncompared", "not compared"),
+    ] {
+        let printed = shell.ok(&format!("{command} {topics}"));
+        assert!(printed.stdout.contains(state), "{printed:?}");
+    }
     let listed = shell.ok(&format!(
         "strandline kafka-topics --bootstrap-server {to} --list"
     ));
