@@ -6,14 +6,14 @@
 //! | mirror | effect of the diverged records | result |
 //! |---|---|---|
 //! | compacted | The log cleaner of any replica may have removed the values that they replace. | the start of the source |
-//! | tiered | Remote segments note how each transaction has ended. | the start of the transactions that the source has not committed |
+//! | tiered | Remote segments note how each transaction has ended. | the start of the transactions that the source has not committed, or that the mirror has aborted |
 //!
 //! The mirror keeps the batches that the source has expired, although nothing can prove them equal.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -41,6 +41,8 @@ const READ_COMMITTED: i8 = 1;
 /// A source with a quota sends empty responses.
 const MAX_EMPTY_FETCHES: usize = 10;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
+/// An entry of Kafka's transaction index: the version, the producer id, and three offsets.
+const ABORTED_ENTRY_BYTES: usize = 34;
 
 /// For the leader of a mirror's partition: its log, and the first batch that ends after an offset.
 #[derive(Encode, Decode)]
@@ -67,6 +69,29 @@ pub struct MirrorLog {
     /// Empty if the log has no such batch.
     #[n(3)]
     header: ByteVec,
+    /// The lowest start of the aborted transactions that are open behind the offset.
+    #[n(4)]
+    first_aborted_offset: Option<Offset>,
+}
+
+#[derive(Default)]
+struct MirrorRead {
+    batches: Vec<Bytes>,
+    /// From the first record to the marker, for at least the aborted transactions at the offset.
+    aborted: Vec<Range<Offset>>,
+}
+
+/// `None` if the list of a remote segment is corrupt.
+fn aborted_offsets(list: &[u8]) -> Option<Vec<Range<Offset>>> {
+    let (entries, rest) = list.as_chunks::<ABORTED_ENTRY_BYTES>();
+    let offsets = entries.iter().map(|entry| {
+        let mut fields = entry.as_slice();
+        let (version, _producer_id) = (fields.get_i16(), fields.get_i64());
+        let (first, marker) = (fields.get_i64(), fields.get_i64());
+        (version == 0).then_some(first..marker)
+    });
+    let offsets: Option<Vec<_>> = offsets.collect();
+    offsets.filter(|_| rest.is_empty())
 }
 
 impl PeerRequest for MirrorBatchRequest {
@@ -84,16 +109,19 @@ impl MirrorBatchRequest {
         let partition = partition.ok_or_else(|| invalid("the broker does not lead it yet"))?;
         let view = partition.view();
         let offsets = view.log_start_offset..view.log_end_offset;
-        let batches = match self.offset.filter(|offset| offsets.contains(offset)) {
+        let read = match self.offset.filter(|offset| offsets.contains(offset)) {
             Some(offset) => links.read_mirror(&partition, offset).await?,
-            None => Vec::new(),
+            None => MirrorRead::default(),
         };
-        let header = batches.iter().flatten().take(BATCH_HEADER_BYTES);
+        let is_open = |one: &Range<Offset>| self.offset.is_some_and(|at| one.contains(&at));
+        let aborted = read.aborted.into_iter().filter(is_open);
+        let header = read.batches.iter().flatten().take(BATCH_HEADER_BYTES);
         Ok(MirrorLog {
             log_start_offset: offsets.start,
             log_end_offset: offsets.end,
             is_compacted: partition.is_or_was_compacted(),
             header: header.copied().collect::<Vec<_>>().into(),
+            first_aborted_offset: aborted.map(|one| one.start).min(),
         })
     }
 }
@@ -116,7 +144,7 @@ impl Links {
         &self,
         partition: &Partition,
         offset: Offset,
-    ) -> Result<Vec<Bytes>, LinkError> {
+    ) -> Result<MirrorRead, LinkError> {
         let view = partition.view();
         if offset < view.local_log_start_offset {
             let tier = self.tier.as_ref();
@@ -124,15 +152,28 @@ impl Links {
             let image = self.image();
             let read = tier.read(&image, partition.id(), view.epochs.entries(), offset, 1);
             if let Some(records) = read.await.map_err(invalid)? {
-                return Ok(records.slices);
+                let aborted = aborted_offsets(&records.aborted_transactions)
+                    .ok_or_else(|| invalid("a list of aborted transactions is corrupt"))?;
+                return Ok(MirrorRead {
+                    batches: records.slices,
+                    aborted,
+                });
             }
         }
         let offset = offset.max(view.local_log_start_offset);
         let slice = partition.slice(&view, offset, 1, view.log_end_offset).await;
-        match slice.map_err(invalid)? {
-            Some(slice) => Ok(vec![partition.read_batches(slice).await.map_err(invalid)?]),
-            None => Ok(Vec::new()),
-        }
+        let batches = match slice.map_err(invalid)? {
+            Some(slice) => vec![partition.read_batches(slice).await.map_err(invalid)?],
+            None => Vec::new(),
+        };
+        let listing =
+            partition.on_read_thread(move || view.aborted_transactions(offset, offset + 1));
+        let listed = listing.await.map_err(invalid)?.map_err(invalid)?;
+        let aborted = listed.iter().map(|one| one.first_offset..one.last_offset);
+        Ok(MirrorRead {
+            batches,
+            aborted: aborted.collect(),
+        })
     }
 }
 
@@ -216,6 +257,7 @@ impl<'a> Search<'a> {
         let mut offset = self.end_of_equal_batches(lowest..end).await?;
         if self.is_tiered && offset > lowest {
             offset = self.stable_offset(lowest..offset).await?;
+            offset = self.start_of_aborted(lowest..offset).await?;
         }
         Ok(offset)
     }
@@ -282,6 +324,19 @@ impl<'a> Search<'a> {
             }
         }
         Err(self.no_batch(offset - 1))
+    }
+
+    /// The highest offset up to the end of `offsets` that is inside no transaction that the mirror
+    /// has aborted. Its remote segments would hide the records even if the source commits them.
+    async fn start_of_aborted(&self, mut offsets: Range<Offset>) -> Result<Offset, LinkError> {
+        while !offsets.is_empty() {
+            let own = self.mirror_log(Some(offsets.end - 1)).await?;
+            match own.first_aborted_offset {
+                Some(first) if first < offsets.end => offsets.end = first,
+                _ => return Ok(offsets.end),
+            }
+        }
+        Ok(offsets.start)
     }
 
     /// Whether the mirror has a batch of the source. Reads no offset below `from`.
