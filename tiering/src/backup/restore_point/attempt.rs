@@ -228,13 +228,24 @@ pub fn is_opted_out(image: &ClusterImage, topic: &str) -> bool {
 }
 
 impl Capture {
-    /// The tail of a deleted topic's log. `None` if the log lacks records that the bucket has.
+    /// The tail of a deleted topic's log. `None` if the log lacks records that the bucket has,
+    /// unless a later leader has replaced them.
     pub fn last_tail(mut self, remote: &RemoteLogImage, earlier: &Tail) -> Option<Tail> {
         self.last_stable_offset = self.log_end_offset;
         self.high_watermark = self.log_end_offset;
         let tail = self.tail(remote)?;
-        (tail.end_offset >= earlier.end_offset && tail.fits(remote))
-            .then(|| tail.continuing(Some(earlier)))
+        let is_current = tail.end_offset >= earlier.end_offset || self.replaces(earlier);
+        (is_current && tail.fits(remote)).then(|| tail.continuing(Some(earlier)))
+    }
+
+    /// Whether the last record of this shorter log is of a leader that came after all that `earlier`
+    /// knows. Then the partition itself has dropped the end of `earlier`, by the repair of a mirror or
+    /// by an unclean election. A stale log, or one that has only lost its end, has no such record.
+    fn replaces(&self, earlier: &Tail) -> bool {
+        let own = EpochStart::epoch_at(&self.epochs, self.log_end_offset.saturating_sub(1));
+        let known = earlier.epochs.last().map(|entry| entry.epoch);
+        self.local_start_offset < self.log_end_offset
+            && own.zip(known).is_some_and(|(own, known)| own > known)
     }
 
     /// The tail without runs. `None` if the remote segments are newer than the capture: they could
@@ -269,5 +280,68 @@ impl Capture {
             open_producers: self.open_producers.clone(),
             runs: Vec::new(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tail::Run;
+    use super::*;
+
+    fn lineage(starts: &[(i32, Offset)]) -> Vec<EpochStart> {
+        let entry = |&(epoch, start_offset): &(i32, Offset)| EpochStart {
+            epoch: LeaderEpoch(epoch),
+            start_offset,
+        };
+        starts.iter().map(entry).collect()
+    }
+
+    /// Follows a tail that has the offsets up to 200, and whose leader in epoch 4 has written nothing.
+    fn last_tail(starts: &[(i32, Offset)], log_end_offset: Offset) -> Option<Tail> {
+        let earlier = Tail {
+            end_offset: 200,
+            epochs: lineage(&[(0, 0), (2, 100), (4, 200)]),
+            runs: vec![Run {
+                base_offset: 0,
+                end_offset: 200,
+                bundle: TailBundleId {
+                    point: 1,
+                    random: 0,
+                },
+                position: 0,
+                length: 200,
+                crc32c: 0,
+            }],
+            ..Tail::default()
+        };
+        let capture = Capture {
+            log_end_offset,
+            epochs: lineage(starts),
+            ..Capture::default()
+        };
+        capture.last_tail(&RemoteLogImage::default(), &earlier)
+    }
+
+    #[test]
+    fn a_shorter_log_of_a_later_leader_replaces_every_saved_record() {
+        let starts = [(0, 0), (2, 100), (5, 130)];
+        let expected = Tail {
+            end_offset: 150,
+            epochs: lineage(&starts),
+            ..Tail::default()
+        };
+        assert_eq!(last_tail(&starts, 150), Some(expected));
+        let longer = last_tail(&[(0, 0), (2, 100), (5, 200)], 220).unwrap();
+        assert_eq!(longer.missing().first(), Some(&(200..220)));
+    }
+
+    #[test]
+    fn a_shorter_log_without_a_record_of_a_later_leader_is_rejected() {
+        let rejects = |starts: &[(i32, Offset)], end| last_tail(starts, end).is_none();
+        assert!(rejects(&[(0, 0)], 150), "stale");
+        assert!(rejects(&[(0, 0), (2, 100), (5, 200)], 150), "partly lost");
+        assert!(rejects(&[(0, 0), (2, 100), (5, 150)], 150), "only elected");
+        assert!(rejects(&[(0, 0), (3, 90)], 150), "elected and replaced");
+        assert!(rejects(&[(5, 0)], 0), "empty");
     }
 }
