@@ -26,7 +26,7 @@ const REFRESH_MS: i64 = 3_600_000;
 pub(crate) const AHEAD: &str = "ahead of the source";
 const LEFT_OVER: &str = "has offsets that the source has deleted";
 pub(crate) const RESET: &str = "reset in this cluster";
-pub(crate) const LOST: &str = "lost: it has read in this cluster, and now lacks offsets here";
+pub(crate) const LOST: &str = "lost: it has read in this cluster, and now lacks some offsets";
 pub(crate) const LATE: &str =
     "late: it has read a topic at the source since that topic's promotion";
 
@@ -46,8 +46,7 @@ pub struct CopyOffsets {
     #[n(4)]
     pub(crate) group_move: Option<GroupMove>,
     /// In topics that are promoted. These are copied only with the promotion of the group.
-    #[n(5)]
-    #[cbor(default)]
+    #[cbor(n(5), default)]
     pub(crate) of_promoted: Vec<CopiedOffset>,
 }
 

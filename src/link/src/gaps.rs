@@ -136,7 +136,7 @@ impl Links {
                 "only level 5 can skip them".into()
             } else if gap.end_offset.saturating_sub(gap.start_offset) < open as i64 {
                 format!(
-                    "there is no room to abort all {open} open transactions, so some may stay open or get the wrong outcome"
+                    "the gap is too short to abort all {open} open transactions, so some may stay open or get the wrong outcome"
                 )
             } else if !self.follows_retention(&mirror) {
                 "the mirror would keep them".into()

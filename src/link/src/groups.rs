@@ -145,7 +145,7 @@ impl GroupCopier {
             };
             if state == LOST {
                 report.problems.push(format!(
-                    "group {group} has read in this cluster, and has lost offsets here; reset them, or get the source's with `link promote --group`"
+                    "group {group} has read in this cluster, and has lost offsets since; reset them, or get the source's with `link promote --group`"
                 ));
             }
             report.groups.push(GroupStatus { group, state });

@@ -236,7 +236,7 @@ impl Links {
             );
         }
         if !self.has_level_5() {
-            let warning = "below level 5, a mirror fails when its source deletes records that are not yet copied, and a producer of the source that is not restarted can lose records here";
+            let warning = "below level 5, a mirror fails when its source deletes records that are not yet copied, and a producer of the source that is not restarted can lose records in this cluster";
             warnings.push(warning.into());
         }
         let unlisted = groups.as_ref().err();

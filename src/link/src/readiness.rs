@@ -1,7 +1,7 @@
-//! The one check of whether a link may be promoted. It starts from the topics and groups of the
-//! source, so it also finds what was never copied. Pure.
+//! The one check of whether a link may be promoted. The check starts from the topics and groups
+//! of the source, so it also finds what was never copied. Pure.
 //!
-//! An objection needs a decision. Whatever passes by waiting, such as lag, is in `promotion.rs`.
+//! An objection needs a decision. Obstacles that pass by waiting, such as lag, are in `promotion.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,8 +173,9 @@ impl Readiness<'_> {
             }
             let (theirs, own) = (source.map_or(0, |one| one.replicas), replicas_of(topic));
             if self.link.replication_factor == -1 && own < theirs {
-                let message =
-                    format!("{name} has {own} replica(s) here, and {theirs} at the source");
+                let message = format!(
+                    "{name} has {own} replica(s) in this cluster, and {theirs} at the source"
+                );
                 objections.push(Objection::new("replication", name, message));
             }
         }
@@ -242,7 +243,9 @@ impl Readiness<'_> {
             LATE | RETURNED if is_named => return None,
             LATE | RETURNED => "add it with --group to copy the source's offsets",
             LOST | RESET if is_named => "its promotion would take the source's offsets",
-            LOST | RESET => "set its offsets here, or add it with --group to copy the source's",
+            LOST | RESET => {
+                "set its offsets in this cluster, or add it with --group to copy the source's"
+            }
             _ => return None,
         };
         let message = format!("group {name} may repeat records ({state}); {remedy}");

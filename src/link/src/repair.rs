@@ -56,7 +56,7 @@ impl Links {
         let mut repairs = Vec::new();
         for (mirror, topic) in mirrors {
             if mirror.state == MirrorState::Failed {
-                let advice = "the whole mirror has failed; fail it over, or delete it for a new copy, which deletes the offsets that groups have committed here";
+                let advice = "the whole mirror has failed; fail it over, or delete it for a new copy, which deletes the offsets that groups have committed in this cluster";
                 repairs.push(PartitionRepair {
                     topic: topic.name.to_string(),
                     partition: None,
@@ -131,7 +131,7 @@ impl Links {
             FaultKind::Diverged => {
                 let offset = self.divergence_offset(source, partition).await?;
                 let effect = format!(
-                    "the mirror deletes its records from offset {offset} on, and copies the source's instead; a consumer here that has read further either reads again from there, or misses the new records below its offset"
+                    "the mirror deletes its records from offset {offset} on, and copies the source's instead; a consumer of the mirror that has read further either reads again from there, or misses the new records below its offset"
                 );
                 (Repair::Truncate(offset), effect)
             }

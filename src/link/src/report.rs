@@ -85,12 +85,10 @@ pub struct SyncReport {
     pub(crate) promotion_obstacle: Option<String>,
     #[n(5)]
     pub(crate) needs_new_client: bool,
-    #[n(6)]
-    #[cbor(default)]
+    #[cbor(n(6), default)]
     pub(crate) objections: Vec<Objection>,
     /// The pass began after the request. Release 0.1.3 does not wait for one.
-    #[n(7)]
-    #[cbor(default)]
+    #[cbor(n(7), default)]
     pub(crate) is_fresh: bool,
 }
 

@@ -2,6 +2,7 @@
 
 use regex::Regex;
 use strandline_coordinator::pattern;
+use strandline_metadata::METADATA_TOPIC;
 use strandline_metadata::link::{Exclusions, Link};
 use strandline_types::is_internal_topic;
 
@@ -12,7 +13,7 @@ const MAX_PATTERN_BYTES: usize = 8 << 10;
 /// Beside the internal topics of this cluster: the state of Kafka's quorum and tiered storage, and
 /// the topics with which MSK probes its brokers.
 const SOURCE_INTERNAL_TOPICS: [&str; 4] = [
-    "__cluster_metadata",
+    METADATA_TOPIC,
     "__remote_log_metadata",
     "__amazon_msk_canary",
     "__amazon_msk_canary_state",

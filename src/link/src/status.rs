@@ -115,8 +115,7 @@ pub struct PartitionProgress {
     pub(crate) caught_up_ms: TimestampMs,
     #[n(5)]
     pub(crate) problem: Option<String>,
-    #[n(6)]
-    #[cbor(default)]
+    #[cbor(n(6), default)]
     pub(crate) is_throttled: bool,
 }
 

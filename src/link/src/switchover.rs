@@ -1,4 +1,4 @@
-//! An operator's request for a promotion. It begins only if the readiness check, on fresh data of
+//! An operator's request for a promotion, which begins only if the readiness check, on fresh data of
 //! the source, has no objection that the operator has not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,17 +10,18 @@ mod heap;
 mod linux;
 #[cfg(any(test, feature = "portable", not(target_os = "linux")))]
 mod portable;
+mod released;
 #[cfg(test)]
 mod tests;
 
 pub use cgroup::memory_limit;
 #[doc(hidden)]
 pub use heap::resident_heap_bytes;
-pub use heap::retain_freed_buffers;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use linux::*;
 #[cfg(any(feature = "portable", not(target_os = "linux")))]
 pub use portable::*;
+pub use released::retain_freed_buffers;
 
 /// The resources that this process has used.
 #[derive(Clone, Copy, Debug)]

@@ -154,7 +154,7 @@ fn run(seed: u64) -> Option<Fault> {
     let rng = &mut StdRng::seed_from_u64(seed);
     // A removed last batch hides a truncation, so no run has both.
     let [compacts, expires, truncates] = [0, 1, 2].map(|kind| seed % 3 == kind);
-    let skips = seed % 2 == 0;
+    let skips = seed.is_multiple_of(2);
     let rules = Rules {
         leader_epoch: LeaderEpoch(7),
         producer_mask: MASK,

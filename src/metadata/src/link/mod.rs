@@ -76,13 +76,13 @@ pub struct Exclusions {
 #[cbor(index_only)]
 #[doc(hidden)]
 pub enum GroupMove {
-    /// It has read further here than at the source, without a promotion. An offset that it then
-    /// loses is not copied again, or the group would repeat its records.
+    /// The group has read further here than at the source, without a promotion. An offset that it
+    /// then loses is not copied again, or the group would repeat its records.
     #[n(0)]
     ReadsHere,
     #[n(1)]
     Promoting,
-    /// It was promoted, and has gone back to the source since.
+    /// The group was promoted, and has gone back to the source since.
     #[n(2)]
     PromotingAgain,
     /// Its offsets are no longer copied.

@@ -6,6 +6,7 @@ use strandline_types::{Offset, TimestampMs};
 use super::{Mirror, MirrorState};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub struct MirrorPartition {
     /// The partition is not copied until a repair.
     #[n(0)]
@@ -22,6 +23,7 @@ pub struct MirrorPartition {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub struct PartitionFault {
     #[n(0)]
     pub kind: FaultKind,
@@ -30,6 +32,7 @@ pub struct PartitionFault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub enum FaultKind {
     /// The source has deleted records that this cluster would have kept or read.
     #[n(0)]
@@ -43,6 +46,7 @@ pub enum FaultKind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub struct SkippedOffsets {
     #[n(0)]
     pub start_offset: Offset,
@@ -52,6 +56,7 @@ pub struct SkippedOffsets {
 
 /// An operator's decision about a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub enum Repair {
     /// Up to this offset, at this time.
     #[n(0)]

@@ -11,6 +11,7 @@ use super::LinkImage;
 
 /// All truncations of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[doc(hidden)]
 pub struct Truncations {
     #[n(0)]
     pub(crate) partition: TopicIdPartition,

@@ -23,10 +23,12 @@ pub enum LinkCommand {
         output: Output,
     },
     /// Changes which topics and groups a link takes. A mirror that no longer matches stays one.
+    #[doc(hidden)]
     Alter(Alter),
     /// Compares the records of both clusters at both isolation levels. Exits with 1 at a difference, and if a matching topic is not copied.
     Verify(verify::Verify),
     /// Lets the failed partitions of mirrors continue in place. Committed offsets stay.
+    #[doc(hidden)]
     Repair {
         #[command(flatten)]
         selection: Selection,
@@ -128,6 +130,7 @@ struct Patterns {
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("change").required(true).multiple(true)
     .args(["topics", "exclude", "groups", "exclude_groups"])))]
+#[doc(hidden)]
 pub struct Alter {
     /// The name of the link.
     name: String,
@@ -190,7 +193,7 @@ pub async fn run(command: LinkCommand) -> Result<(), String> {
                 .call("POST", "/links/repair", &parameters);
             let repairs: Vec<PartitionRepair> = with_spinner("checking", repairing).await?;
             print(&repairs, selection.output.json, |all| {
-                output::repairs(all, execute)
+                output::repairs(all, execute);
             })?;
             let left = repairs.iter().find(|one| one.problem.is_some());
             left.map_or(Ok(()), |one| {
@@ -199,7 +202,9 @@ pub async fn run(command: LinkCommand) -> Result<(), String> {
         }
         LinkCommand::Pause(selection) => selection.show(&selection.act("pause").await?),
         LinkCommand::Resume(selection) => selection.show(&selection.act("resume").await?),
-        LinkCommand::Promote(arguments) => promote::run(arguments).await,
+        LinkCommand::Promote(arguments) => promote::run(arguments)
+            .await
+            .map_err(|error| error.to_string()),
         LinkCommand::Failover { selection, execute } => {
             let before = selection.output.status(Some(&selection.name)).await?;
             if execute {

@@ -12,6 +12,7 @@ const POLL: Duration = Duration::from_millis(250);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
+#[doc(hidden)]
 pub struct Promote {
     /// The name of the link.
     name: String,
@@ -37,7 +38,34 @@ pub struct Promote {
     output: Output,
 }
 
-pub(super) async fn run(arguments: Promote) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PromoteError {
+    #[error("nothing is promoted: correct each objection, or accept it, as with --accept '{0}'")]
+    Objected(String),
+    #[error("nothing is promoted, because the groups could not be checked")]
+    Unchecked,
+    #[error("link {0} has no mirror that can be promoted")]
+    Empty(String),
+    #[error("these options need a broker of release 0.1.4 or later")]
+    OldBroker,
+    #[error("{0}")]
+    Cancelled(String),
+    #[error("the promotion is still pending, and `strandline link resume {0}` cancels it: {1}")]
+    Pending(String, String),
+    #[error("the mirrors are promoted, but the source has more: see the status above")]
+    Incomplete,
+    /// Of a request, or of the output.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for PromoteError {
+    fn from(message: String) -> Self {
+        Self::Other(message)
+    }
+}
+
+pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
     let Promote {
         name,
         output,
@@ -78,32 +106,26 @@ pub(super) async fn run(arguments: Promote) -> Result<(), String> {
     };
     if arguments.dry_run || !plan.objections.is_empty() {
         print(&plan, output.json, output::promotion)?;
-        return plan.objections.first().map_or(Ok(()), |Objection { name, .. }| {
-            let name = output::escaped(name);
-            Err(format!("nothing is promoted: correct each objection, or accept it, as with --accept '{name}'"))
-        });
+        return match plan.objections.iter().find(|one| one.kind() != "unchecked") {
+            Some(one) => Err(PromoteError::Objected(output::escaped(&one.name))),
+            None if plan.objections.is_empty() => Ok(()),
+            None => Err(PromoteError::Unchecked),
+        };
     } else if plan.topics.is_empty() && plan.groups.is_empty() {
-        return Err(format!("link {name} has no mirror that can be promoted"));
+        return Err(PromoteError::Empty(name.clone()));
     }
     let ending = async {
-        let mut last = Err(String::new());
         loop {
-            // The promotion goes on while this broker restarts.
-            match output
-                .status(Some(name))
-                .await
-                .map(|links| (stage(&links, &plan), links))
-            {
+            let status = output.status(Some(name)).await;
+            let reasons = match status.map(|links| (stage(&links, &plan), links)) {
                 Ok((Stage::Done, links)) => return Ok(links),
-                Ok((Stage::Cancelled(reason), _)) => return Err(reason),
-                Ok((Stage::Pending(reasons), _)) => last = Ok(reasons),
-                Err(error) => last = last.or(Err(error)),
-            }
+                Ok((Stage::Cancelled(reason), _)) => return Err(PromoteError::Cancelled(reason)),
+                Ok((Stage::Pending(reasons), _)) => Ok(reasons),
+                // The promotion goes on while this broker restarts.
+                Err(error) => Err(error),
+            };
             if began.elapsed() >= *timeout {
-                return Err(format!(
-                    "the promotion is still pending, and `strandline link resume {name}` cancels it: {}",
-                    last?
-                ));
+                return Err(PromoteError::Pending(name.clone(), reasons?));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -115,15 +137,15 @@ pub(super) async fn run(arguments: Promote) -> Result<(), String> {
     if is_part || links.iter().all(|link| is_whole(link, &arguments.accept)) {
         Ok(())
     } else {
-        Err("the mirrors are promoted, but the source has more: see the status above".into())
+        Err(PromoteError::Incomplete)
     }
 }
 
 impl Promote {
     /// On a broker of release 0.1.3, which has no check, and promotes one topic or all.
-    async fn begin_unchecked(&self) -> Result<PromotionPlan, String> {
+    async fn begin_unchecked(&self) -> Result<PromotionPlan, PromoteError> {
         if self.topic.len() > 1 || self.topics.is_some() || !self.group.is_empty() || self.dry_run {
-            return Err("these options need a broker of release 0.1.4 or later".into());
+            return Err(PromoteError::OldBroker);
         }
         let only = self.topic.first();
         let selection = Selection {

@@ -15,6 +15,7 @@ const POLL: Duration = Duration::from_secs(1);
 const LINE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
+#[doc(hidden)]
 pub struct Verify {
     #[command(flatten)]
     selection: Selection,
@@ -55,7 +56,7 @@ pub(super) async fn run(Verify { selection, sample }: Verify) -> Result<(), Stri
         topics => topics?,
     };
     print(&topics, selection.output.json, |topics| {
-        output::verification(topics)
+        output::verification(topics);
     })?;
     if !selection.output.json && selection.topic.is_none() {
         let links = selection.output.status(Some(name)).await?;
