@@ -87,6 +87,83 @@ suite_link-kafka3() {
     install_jars kafka3 kafka3 && SOURCE_JARS=$CACHE/kafka3 suite_link
 }
 
+# Kafka 2.4 supports Java 8 and 11.
+install_java11() {
+    [ -x "$CACHE/java11/bin/java" ] || micromamba create -y -q -p "$CACHE/java11" -c conda-forge openjdk=11
+}
+
+kafka2() {
+    exec "$CACHE/java11/bin/java" -Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$CACHE/kafka2/*" \
+        -Dorg.slf4j.simpleLogger.defaultLogLevel=error "$@"
+}
+
+# read_steadily BOOTSTRAP: the group `running`, which commits as it stops.
+read_steadily() {
+    exec kcat -b "$1" -G running -X auto.offset.reset=earliest -u -q orders >>"$WORK/read.running"
+}
+
+has_lines() {
+    [ "$(wc -l <"$1")" -ge "$2" ]
+}
+
+# write_numbers FIRST LAST
+write_numbers() {
+    seq "$1" "$2" | tee -a "$WORK/orders" | sed 's/.*/key&:&/' | kcat -b "$SOURCE" -P -t orders -K : -X enable.idempotence=true
+}
+
+# Kafka 2.4 lists groups without their states.
+suite_link-kafka2() {
+    echo "--- a cluster link from Kafka 2.4 with ZooKeeper"
+    local zookeeper_port client link=("$STRANDLINE" link)
+    install_jars kafka2 kafka2 && install_java11 || return 1
+    zookeeper_port=$(free_port) SOURCE=127.0.0.1:$(free_port)
+    printf '%s\n' "dataDir=$WORK/zookeeper" "clientPort=$zookeeper_port" clientPortAddress=127.0.0.1 admin.enableServer=false \
+        >"$WORK/zookeeper.properties"
+    printf '%s\n' "zookeeper.connect=127.0.0.1:$zookeeper_port" zookeeper.{connection,session}.timeout.ms=60000 "listeners=PLAINTEXT://$SOURCE" \
+        "log.dirs=$WORK/kafka2" num.partitions=3 offsets.topic.replication.factor=1 offsets.topic.num.partitions=3 \
+        group.initial.rebalance.delay.ms=0 >"$WORK/kafka2.properties"
+    launch zookeeper kafka2 org.apache.zookeeper.server.ZooKeeperServerMain "$WORK/zookeeper.properties"
+    launch kafka2 kafka2 kafka.Kafka "$WORK/kafka2.properties"
+    rm -rf "$WORK/data" "$WORK/orders"
+    start_broker "strandline.link.old.bootstrap.servers=$SOURCE" || { tail "$WORK/broker.log"; return 1; }
+    local -x STRANDLINE_HTTP=127.0.0.1:$HTTP_PORT
+    check "link-kafka2: Kafka starts, and creates a topic" wait_for expect 'partition 2, leader [0-9]' kcat -b "$SOURCE" -L -t orders
+    check "link-kafka2: records are written" write_numbers 1 3000
+    for client in java librdkafka; do
+        check "link-kafka2: a group of $client reads a part" consumed_by $client "$SOURCE" 1000
+    done
+    launch running read_steadily "$SOURCE"
+    check "link-kafka2: a third group keeps running" wait_for has_lines "$WORK/read.running" 3000
+    check "link-kafka2: create" "${link[@]}" create old --topics orders
+    for client in java librdkafka; do
+        check "link-kafka2: the group of $client is exact" wait_for expect "group $client: exact" "${link[@]}" status
+    done
+    check "link-kafka2: the running group is followed" wait_for expect 'group running: followed' "${link[@]}" status
+    check "link-kafka2: more records are written" write_numbers 3001 4000
+    check "link-kafka2: the running group reads them" wait_for has_lines "$WORK/read.running" 4000
+    check "link-kafka2: it is still followed" expect 'group running: followed' "${link[@]}" status
+    check "link-kafka2: it stops" finish running
+    check "link-kafka2: records are written that no group has read" write_numbers 4001 5000
+    check "link-kafka2: it becomes exact" wait_for expect 'group running: exact' "${link[@]}" status
+    check "link-kafka2: the same records are at the same offsets" wait_for is_mirrored orders
+    check "link-kafka2: verify" expect '^orders: 5000 equal record' "${link[@]}" verify old
+    check "link-kafka2: promote" expect '^orders +promoted +3 +5000 ' "${link[@]}" promote old
+    sort "$WORK/orders" >"$WORK/all"
+    for client in java librdkafka; do
+        check "link-kafka2: the group of $client reads the rest here" consumed_by $client "$BOOTSTRAP" 4000
+    done
+    launch running read_steadily "$BOOTSTRAP"
+    check "link-kafka2: the third group reads the rest here" wait_for has_lines "$WORK/read.running" 5000
+    check "link-kafka2: it stops again" finish running
+    for client in java librdkafka running; do
+        check "link-kafka2: the group $client has skipped and repeated nothing" same_lines "$WORK/all" "$WORK/read.$client"
+    done
+    check "link-kafka2: Kafka has lasted" finish kafka2 KILL
+    check "link-kafka2: ZooKeeper has lasted" finish zookeeper KILL
+    check "link-kafka2: Strandline stops cleanly" stop_broker
+    rm -rf "$WORK"/{data,kafka2,zookeeper,orders} "$WORK"/read.*
+}
+
 suite_link() {
     echo "--- a cluster link from $(cd "${SOURCE_JARS:-$CACHE/kafka}" && echo kafka_2.13-*.jar)"
     local tools=$WORK/tools round client kills=${KILLS:-1} total
@@ -170,12 +247,11 @@ suite_link-streams() {
     BOOTSTRAP=$SOURCE check "link-streams: Streams deletes what it has read" wait_for words_are_done exact exactly_once_v2
     BOOTSTRAP=$SOURCE check "link-streams: all of it" wait_for repartition_is_purged exact exactly_once_v2
     check "link-streams: resume" "${link[@]}" resume old
-    check "link-streams: that mirror fails" wait_for says "^$repartition +failed" "${link[@]}" status
+    check "link-streams: that mirror skips the deleted records" wait_for expect '"skipped_offsets": ?[1-9]' "${link[@]}" status --json
+    check "link-streams: and continues" expect "^$repartition +active" "${link[@]}" status
     BOOTSTRAP=$SOURCE check "link-streams: more lines are written" feed_words "$begin" 30000 150000
     check "link-streams: kill -9 of the application" finish before KILL
     BOOTSTRAP=$SOURCE check "link-streams: lines are written meanwhile" feed_words "$begin" 150000 160000
-    check "link-streams: the mirror is deleted" "$WORK/tools/kafka-topics.sh" --bootstrap-server "$BOOTSTRAP" --delete --topic $repartition
-    check "link-streams: and is copied again" wait_for says "^$repartition +active" "${link[@]}" status
     # The abort of the open transaction cancels a promotion.
     check "link-streams: promote" wait_for "${link[@]}" promote old
     words after exact exactly_once_v2

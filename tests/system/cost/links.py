@@ -14,25 +14,22 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
+from apache_kafka import ADDRESS as SOURCE
+from apache_kafka import PORT, java, start_kafka
 from cluster import CLIENT, Cluster, main, measured
 from confluent_kafka import OFFSET_END, Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 from machine import STRANDLINE, page, sh, wait_for
-from processes import launch
 from topics import cpu_seconds, peak_megabytes, producer_of, send
 
 MB = 10**6
-SOURCE = "127.0.0.1:9094"
 LINK = f"strandline.link.old.bootstrap.servers={SOURCE}"
 TO_SOURCE = SimpleNamespace(client={**CLIENT, "bootstrap.servers": SOURCE})
 RECORD_BYTES = 1000
-KAFKA = f"""
-process.roles=broker,controller
-node.id=4
-controller.quorum.voters=4@127.0.0.1:9204
-controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://{SOURCE},CONTROLLER://127.0.0.1:9204
-offsets.topic.replication.factor=1
-"""
+BENCHMARK_JVM = ("-Xms1g", "-Xmx1g")
+IDLE_SECONDS = 60
+# Bytes for each partition and second, by the number of topics, which `idle_cost` measured with the broker of commit 7da66b07.
+EARLIER_IDLE_BYTES = {200: 513, 2000: 484}
 # The long session outlasts the pauses between the rounds.
 MIRROR_MAKER = f"""
 kafka.bootstrap.servers={SOURCE}
@@ -85,10 +82,45 @@ def scale(machine):
     assert work[1] <= 10 * work[0] * 1.2
 
 
-def java(machine, name, *arguments):
-    command = ["java", "-Xms1g", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", *map(str, arguments)]
-    variables = {key: os.environ[key] for key in ("PATH", "CLASSPATH")}
-    return SimpleNamespace(process=launch(command, machine.directory / f"{name}.log", variables))
+def source_bytes():
+    """The bytes of the packets to and from the source's port, with their headers."""
+    return sum(int(line.split()[1]) for line in sh("iptables -w -nvxL INPUT").splitlines()[2:])
+
+
+def idle_cost(machine):
+    """Each topic has one partition with one record. During the measurement, the link is Kafka's only client."""
+    start_kafka(machine)
+    Cluster(machine, 1, LINK).start()
+    for end in ("--sport", "--dport"):
+        sh(f"iptables -w -A INPUT -p tcp {end} {PORT}")
+    rates, created = {}, 0
+    for count in EARLIER_IDLE_BYTES:
+        create_topics([f"idle-{number}" for number in range(created, count)])
+        if not created:
+            link("create old --topics 'idle-.*'")
+        created = count
+        wait_for("the copy", lambda count=count: time.sleep(2) or copied_offsets() == count, 600)
+        # The requests that follow the last status and the new mirrors are not those of an idle link.
+        time.sleep(15)
+        before, began = source_bytes(), time.monotonic()
+        time.sleep(IDLE_SECONDS)
+        rates[count] = (source_bytes() - before) / (time.monotonic() - began) / count
+        measured(f"{count} topics: an idle link moves {rates[count]:.1f} bytes for each partition and second")
+    # A link that has stopped would be cheap too.
+    send(producer_of(TO_SOURCE), "idle-1999", [(0, None, b"late")])
+    wait_for("a record after the idle time", lambda: time.sleep(1) or copied_offsets() == created + 1, 30)
+    assert 0 < rates[2000] <= rates[200], rates
+    assert all(rates[count] <= earlier / 2 for count, earlier in EARLIER_IDLE_BYTES.items()), rates
+
+
+def create_topics(names):
+    """Creates the topics at the source, and writes one record to each. Both clients disconnect at the return."""
+    admin, producer = AdminClient(TO_SOURCE.client), producer_of(TO_SOURCE)
+    for future in admin.create_topics([NewTopic(name, 1) for name in names], request_timeout=120).values():
+        future.result()
+    for name in names:
+        producer.produce(name, b"first")
+    assert producer.flush(300) == 0
 
 
 def orders(count):
@@ -120,10 +152,8 @@ def copy(consumer, end, begin, workers):
 
 def speed(machine):
     """The link and MirrorMaker copy the same records in turn, each into a broker of its own. Two rounds warm up."""
-    properties, records = machine.directory / "kafka.properties", int(os.environ.get("MEGABYTES", "2000")) * MB // RECORD_BYTES
-    properties.write_text(f"{KAFKA}log.dirs={machine.directory}/kafka\n")
-    assert java(machine, "format", "kafka.tools.StorageTool", "format", "-t", "A" * 21 + "Q", "-c", properties).process.wait() == 0
-    java(machine, "kafka", "kafka.Kafka", properties)
+    records = int(os.environ.get("MEGABYTES", "2000")) * MB // RECORD_BYTES
+    start_kafka(machine, jvm=BENCHMARK_JVM)
     linked, other = (machine.node(number, LINK, "127.0.0.1", (number,)).start() for number in (1, 2))
     create = f"{STRANDLINE} kafka-topics --create --partitions 12 --bootstrap-server"
     sh(f"{create} {SOURCE} --topic copied && {create} {other.address} --topic copied")
@@ -131,7 +161,7 @@ def speed(machine):
     shipped = (Path(__file__).parents[3] / "config/mirror-maker.properties").read_text()
     properties = machine.directory / "mirror-maker.properties"
     properties.write_text(shipped.replace("factor=3", "factor=1") + MIRROR_MAKER)
-    maker = java(machine, "mirror-maker", "org.apache.kafka.connect.mirror.MirrorMaker", properties)
+    maker = java(machine, "mirror-maker", "org.apache.kafka.connect.mirror.MirrorMaker", properties, jvm=BENCHMARK_JVM)
     link("create old --topics 'copied|timed'")
     producer = producer_of(TO_SOURCE, {"compression.type": "lz4", "linger.ms": 20})
     send(producer, "copied", orders(1200))
@@ -176,4 +206,4 @@ def lag(consumer):
     measured(f"lag at 10 MB/s: p50 {shares[49]:.0f} ms, p99 {shares[98]:.0f} ms")
 
 
-main(lambda machine: {"link": scale, "link_speed": speed}[sys.argv[2]](machine))
+main(lambda machine: {"link": scale, "link_idle": idle_cost, "link_speed": speed}[sys.argv[2]](machine))

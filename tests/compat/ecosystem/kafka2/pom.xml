@@ -1,0 +1,12 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>strandline</groupId>
+  <artifactId>kafka2-peer</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <!-- An Apache Kafka broker that lists no group states, with its ZooKeeper, as the source of a cluster link. -->
+  <dependencies>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>2.4.1</version></dependency>
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+  </dependencies>
+</project>
