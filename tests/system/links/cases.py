@@ -92,7 +92,9 @@ def gap(machine):
     # A fetch that began before the pause must end first.
     time.sleep(3)
     for topic in topics:
-        kafka.write(topic, lost + late)
+        # Kafka serves a batch whole, so the deleted records need their own.
+        kafka.write(topic, lost)
+        kafka.write(topic, late)
     for future in kafka.admin.delete_records([TopicPartition(topic, 0, 15) for topic in topics]).values():
         future.result()
     migration.link("resume")
@@ -111,8 +113,8 @@ def gap(machine):
     migration.wait_for("both repairs", lambda: migration.objections() == set())
     migration.wait_for_copy(topics)
     migration.link("promote")
-    assert target.read("archive") == dict(enumerate(early)) | dict(enumerate(late, 15))
-    assert target.read("unread") == dict(enumerate(late, 15))
+    assert (records := target.read("archive")) == dict(enumerate(early)) | dict(enumerate(late, 15)), records
+    assert (records := target.read("unread")) == dict(enumerate(late, 15)), records
     assert target.committed("moved", [("needed", 0)])["needed", 0] >= len(early)
     assert read_as(target, "moved", ["needed"], len(late)) == late
 
@@ -219,11 +221,11 @@ def last_commit(machine):
         consumer = kafka.consumer("billing", {"auto.commit.interval.ms": 600000})
         consumer.subscribe(["orders"])
         read += take(consumer, 10)
-        assert migration.groups()["billing"] == "followed"
+        assert (state := migration.groups()["billing"]) == "followed", f"a group with a member on Kafka is {state}"
         time.sleep(pause)
         consumer.close()
         wait_for("an exact group", lambda: migration.groups()["billing"] == "exact")
-        assert target.committed("billing", [partition]) == {partition: len(read)}
+        assert (offsets := target.committed("billing", [partition])) == {partition: len(read)}, (offsets, len(read))
     read += read_as(kafka, "billing", ["orders"], 10)
     migration.link("promote", "--group", "billing")
     assert migration.groups()["billing"] == "moved" and migration.mirrors()["orders"]["state"] == "active"

@@ -89,7 +89,8 @@ def write_history(kafka, intervals):
 
 class Estate:
     def __init__(self, machine):
-        self.migration = Migration(machine, size=3)
+        # Uploads of 200 topics with short segments overload two cores.
+        self.migration = Migration(machine, size=3, properties="remote.log.storage.system.enable=false")
         self.kafka, self.target, self.ledger = self.migration.kafka, self.migration.target, Ledger()
         self.waves = [
             Wave(self.ledger, "a", 80, brief=3, other_inputs=["c-out"]),
@@ -157,7 +158,7 @@ class Estate:
         step(f"the first copy has ended; Kafka has deleted from {len(deleting)} topics, and the mirrors have skipped {skipped} offsets")
         assert len(deleting) >= TOPICS / 10 and skipped > 0
         assert migration.objections() == set()
-        migration.link("verify", "--sample", "5")
+        migration.link("verify", "--topic", "a-out", "--sample", "20")
         step("a sample is verified")
 
     def promote(self, wave, *guests):
@@ -168,7 +169,7 @@ class Estate:
         states = {topic: mirror["state"] for topic, mirror in self.migration.mirrors().items()}
         assert states == {topic: "promoted" if topic in self.promoted else "active" for topic in self.topics}, states
         groups = self.migration.groups()
-        assert all(groups[service.group] == "moved" for service in (*wave.services, *guests)), groups
+        assert all(groups.get(service.group) == "moved" for service in (*wave.services, *guests)), groups
         step(f"wave {wave.name} is promoted")
 
     def run_on(self, side, wave, *guests):

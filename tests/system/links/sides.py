@@ -206,7 +206,8 @@ class Migration:
         return {mirror["topic"]: mirror for mirror in self.status()["mirrors"]}
 
     def groups(self):
-        return {group["group"]: group["state"] for group in self.status()["groups"]}
+        """The states, without the explanation that may follow a colon."""
+        return {group["group"]: group["state"].split(":")[0] for group in self.status()["groups"]}
 
     def objections(self):
         return {objection["name"] for objection in self.status()["objections"]}
