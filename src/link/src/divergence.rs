@@ -13,13 +13,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use strandline_client::{Channel, check};
+use strandline_log::decode_transaction_index;
 use strandline_replica::partition::Partition;
 use strandline_replica::peer::PeerRequest;
 use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -41,11 +42,10 @@ const READ_COMMITTED: i8 = 1;
 /// A source with a quota sends empty responses.
 const MAX_EMPTY_FETCHES: usize = 10;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
-/// An entry of Kafka's transaction index: the version, the producer id, and three offsets.
-const ABORTED_ENTRY_BYTES: usize = 34;
 
 /// For the leader of a mirror's partition: its log, and the first batch that ends after an offset.
 #[derive(Encode, Decode)]
+#[doc(hidden)]
 pub struct MirrorBatchRequest {
     #[n(0)]
     topic: String,
@@ -58,6 +58,7 @@ pub struct MirrorBatchRequest {
 }
 
 #[derive(Encode, Decode)]
+#[doc(hidden)]
 pub struct MirrorLog {
     #[n(0)]
     log_start_offset: Offset,
@@ -83,15 +84,12 @@ struct MirrorRead {
 
 /// `None` if the list of a remote segment is corrupt.
 fn aborted_offsets(list: &[u8]) -> Option<Vec<Range<Offset>>> {
-    let (entries, rest) = list.as_chunks::<ABORTED_ENTRY_BYTES>();
-    let offsets = entries.iter().map(|entry| {
-        let mut fields = entry.as_slice();
-        let (version, _producer_id) = (fields.get_i16(), fields.get_i64());
-        let (first, marker) = (fields.get_i64(), fields.get_i64());
-        (version == 0).then_some(first..marker)
-    });
-    let offsets: Option<Vec<_>> = offsets.collect();
-    offsets.filter(|_| rest.is_empty())
+    let aborted = decode_transaction_index(list)?.into_iter();
+    Some(
+        aborted
+            .map(|one| one.first_offset..one.last_offset)
+            .collect(),
+    )
 }
 
 impl PeerRequest for MirrorBatchRequest {
@@ -100,6 +98,7 @@ impl PeerRequest for MirrorBatchRequest {
 }
 
 impl MirrorBatchRequest {
+    #[doc(hidden)]
     pub async fn serve(self, links: &Links) -> Result<MirrorLog, LinkError> {
         let is_wanted = |one: &Partition| {
             (one.topic_id, one.topic_partition.partition) == (self.topic_id, self.partition)

@@ -197,8 +197,8 @@ def hidden(machine):
     kafka.allow("link", LINK_ACLS["cluster"])
     kafka.allow("link", LINK_ACLS["topics"])
     migration.wait_for_copy(["orders", "orders-eu"])
-    migration.wait_for("the last objection", lambda: migration.objections() == {"hidden-groups"})
-    migration.expect_objection("hidden-groups")
+    migration.wait_for("the last objection", lambda: migration.objections() == {"unchecked:billing"})
+    migration.expect_objection("unchecked:billing", "--accept", "unchecked")
 
     kafka.allow("link", LINK_ACLS["groups"])
     migration.wait_for("no objection", lambda: migration.objections() == set())
