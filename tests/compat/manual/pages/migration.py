@@ -23,6 +23,9 @@ group.initial.rebalance.delay.ms=0
 TOPICS = {"orders": 1000, "payments": 100, "_schemas": 3}
 ROWS = r"^(orders|payments|_schemas) [a-z ]*\d+ \d+( 0)?"
 LATE_PRODUCER = f"while echo late; do sleep 0.2; done | kafka-console-producer.sh --bootstrap-server {SOURCE} --topic orders-eu"
+DEBUG_CONSUMER = f"kafka-console-consumer.sh --bootstrap-server {SOURCE} --topic payments --group debug --from-beginning"
+WAVE = "Move one application"
+REST = "Move the rest"
 
 
 def start_source(terminal):
@@ -97,11 +100,15 @@ page.expect(r"strandline link create", exact=ROWS)
 page.expect(r"strandline link acls", exact=r"Copied \d+", is_unordered=True)
 page.expect(r"strandline link status", under="Read the status", within=60, exact=ROWS)
 page.expect(r"strandline link verify", exact=r"\d+")
-page.expect(r"strandline link promote", under="Cut over", exact=ROWS)
-page.expect(r"strandline link status", under="Check the result", status=1, within=60, exact=r"offset \d+")
+page.expect(r"strandline link alter", exact=r"\d+ topic")
+page.expect(r"strandline link promote.*--dry-run", status=1, within=30)
+page.expect(r"strandline link promote.*--accept", exact=ROWS)
+page.expect(r"strandline link promote", under=REST, exact=ROWS)
+page.expect(r"strandline link status", under=REST, status=1, within=60, varies=r"orders-\d")
 page.expect(r"strandline link promote", under="Problems", status=1)
 page.expect(r"strandline link failover", within=30, exact=r"least \d+")
-page.expect(r".*strandline migrate groups", replace={"strandline-1:9092": TARGET, "kafka-1:9093": SECURED_SOURCE})
+page.expect(r"strandline link repair")
+page.expect(r"strandline migrate (positions|groups) --", replace={"strandline-1:9092": TARGET, "kafka-1:9093": SECURED_SOURCE})
 
 
 @page.check(r"strandline link create.*--dry-run")
@@ -114,6 +121,12 @@ def the_acls_are_copied(terminal, output):
     return "User:app" in terminal.shell("kafka-acls.sh --list --topic orders")
 
 
+@page.check(r"strandline link alter")
+def an_excluded_topic_is_not_missed(terminal, output):
+    terminal.shell(f"kafka-topics.sh --bootstrap-server {SOURCE} --create --topic orders-test --partitions 1")
+    return "orders-test" not in terminal.attempt("strandline link status old").stdout
+
+
 @page.check(r"strandline link status", under="Read the status")
 def the_group_may_move(terminal, output):
     return "group billing: exact" in output
@@ -121,22 +134,34 @@ def the_group_may_move(terminal, output):
 
 @page.check(r"strandline link verify")
 def the_records_have_the_same_offsets(terminal, output):
+    terminal.shell("strandline link verify old --sample 1")
     copies = {topic: records(terminal, TARGET, topic) for topic in TOPICS}
     return all(len(copies[topic]) == count and copies[topic] == records(terminal, SOURCE, topic) for topic, count in TOPICS.items())
 
 
-@page.before(r"strandline link promote", under="Cut over")
-def move_the_group(terminal):
-    consume(terminal, TARGET, 300)
-    if "read-only mirror" not in produce(terminal, TARGET, "payments", "early").stderr:
-        raise Failure("a mirror has accepted a record before its promotion")
+@page.before(r"strandline link promote.*--dry-run")
+def another_group_reads_the_topic(terminal):
+    terminal.start(DEBUG_CONSUMER)
+    terminal.wait_until("strandline link status old | grep 'group debug: followed'")
 
 
-@page.check(r"strandline link promote", under="Cut over")
-def producers_continue_at_the_next_offset(terminal, output):
+@page.check(r"strandline link promote.*--dry-run")
+def nothing_is_promoted(terminal, output):
+    return "read-only mirror" in produce(terminal, TARGET, "payments", "early").stderr
+
+
+@page.check(r"strandline link promote.*--accept")
+def only_the_named_topic_is_writable(terminal, output):
     produce(terminal, TARGET, "payments", "moved")
-    is_compacted = "cleanup.policy=compact" in terminal.shell("kafka-topics.sh --describe --topic _schemas")
-    return is_compacted and any(re.fullmatch(r"0 100 \d+ +moved", record) for record in records(terminal, TARGET, "payments"))
+    continues = any(re.fullmatch(r"0 100 \d+ +moved", record) for record in records(terminal, TARGET, "payments"))
+    terminal.wait_until("strandline link status old | grep 'group billing: moved'")
+    return continues and "read-only mirror" in produce(terminal, TARGET, "orders", "early").stderr
+
+
+@page.before(r"kafka-consumer-groups.sh --describe")
+def start_the_application(terminal):
+    terminal.kill(DEBUG_CONSUMER)
+    consume(terminal, TARGET, 300)
 
 
 @page.check(r"kafka-consumer-groups.sh --describe")
@@ -144,30 +169,54 @@ def the_group_has_continued(terminal, output):
     return sum(map(int, re.findall(r"^billing +orders +\d+ +(\d+)", output, re.M))) == len(set(terminal.notes["consumed"])) == 700
 
 
-@page.before(r"strandline link status", under="Check the result")
+@page.check(r"strandline link promote", under=REST)
+def the_settings_stay(terminal, output):
+    return "cleanup.policy=compact" in terminal.shell("kafka-topics.sh --describe --topic _schemas")
+
+
+@page.before(r"strandline link status", under=REST)
 def forget_a_producer(terminal):
-    produce(terminal, SOURCE, "payments", "forgotten")
+    terminal.notes["orders"] = records(terminal, SOURCE, "orders")
+    produce(terminal, SOURCE, "orders", "1001")
 
 
 @page.check(r"strandline link delete")
 def the_records_stay(terminal, output):
-    return records(terminal, TARGET, "orders") == records(terminal, SOURCE, "orders")
+    return records(terminal, TARGET, "orders") == terminal.notes["orders"]
 
 
 @page.before(r"strandline link promote", under="Problems")
 def link_a_topic_with_a_running_producer(terminal):
     terminal.shell(f"kafka-topics.sh --bootstrap-server {SOURCE} --create --topic orders-eu --partitions 1")
     terminal.start(LATE_PRODUCER)
-    terminal.shell("strandline link create old --topics orders-eu")
+    terminal.shell("strandline link create old --topics orders-eu --config retention.ms=365d")
     terminal.wait_until("strandline link status old | grep -E '^orders-eu +active +1 +[1-9]'")
 
 
-@page.before(r"strandline link failover")
 def leave_records_behind(terminal):
-    terminal.kill(LATE_PRODUCER)
-    terminal.wait_until("strandline link verify old | grep '; 0 offset'")
     terminal.shell("strandline link pause old")
     terminal.shell(f"seq 20 | kafka-console-producer.sh --bootstrap-server {SOURCE} --topic orders-eu")
+
+
+@page.before(r"strandline link repair")
+def delete_records_that_the_archive_lacks(terminal):
+    terminal.kill(LATE_PRODUCER)
+    terminal.wait_until("strandline link verify old | grep '; 0 offset'")
+    leave_records_behind(terminal)
+    (terminal.directory / "all.json").write_text('{"partitions":[{"topic":"orders-eu","partition":0,"offset":-1}],"version":1}')
+    terminal.shell(f"kafka-delete-records.sh --bootstrap-server {SOURCE} --offset-json-file all.json")
+    terminal.shell("strandline link resume old")
+    terminal.wait_until("(strandline link status old || true) | grep -F '[failed:orders-eu]'")
+
+
+@page.before(r"strandline link failover")
+def repair_and_fall_behind_again(terminal):
+    terminal.shell("strandline link repair old --execute")
+    produce(terminal, SOURCE, "orders-eu", "repaired")
+    terminal.wait_until(f"timeout 60 kcat -b {TARGET} -C -t orders-eu -e -q | grep -x repaired")
+    if "has deleted 20 offset(s)" not in terminal.attempt("strandline link status old").stdout:
+        raise Failure("the status does not count the skipped offsets")
+    leave_records_behind(terminal)
 
 
 @page.check(r"strandline link failover")
@@ -175,7 +224,7 @@ def the_mirror_is_still_read_only(terminal, output):
     return "at least 0" not in output and "read-only mirror" in produce(terminal, TARGET, "orders-eu", "early").stderr
 
 
-@page.before(r".*strandline migrate groups")
+@page.before(r"strandline migrate positions")
 def write_the_client_file_for_the_source(terminal):
     terminal.shell(f"kafka-configs.sh --bootstrap-server {SOURCE} --alter --user admin --add-config 'SCRAM-SHA-512=[password=secret]'")
     (terminal.directory / "kafka.properties").write_text(
@@ -187,8 +236,13 @@ sasl.jaas.config=ScramLoginModule required username="admin" password="secret";
     )
 
 
-@page.check(r".*strandline migrate groups")
+@page.check(r"strandline migrate positions")
+def mirror_maker_starts_after_the_last_record_of_the_source(terminal, output):
+    return bool(re.search(r"^payments +0 +100 +verified", output, re.M))
+
+
+@page.check(r"strandline migrate groups --")
 def the_group_has_read_each_record_once(terminal, output):
-    """The group has read on the source, then on the target, and now reads the rest on the source."""
-    consume(terminal, SOURCE, 300)
-    return sorted(map(int, terminal.notes["consumed"])) == list(range(1, 1001))
+    """The group has read on the source, then on the target, and now reads the rest on the source, with the forgotten producer's record."""
+    consume(terminal, SOURCE, 301)
+    return sorted(map(int, terminal.notes["consumed"])) == list(range(1, 1002))

@@ -5,16 +5,16 @@ from manual.pages.operations import adjusted_cluster
 
 
 def disable_restore_points(terminal):
-    """A restore point may write a record of level 4, after which the level cannot be lowered."""
+    """A restore point may write a record that keeps the level from being lowered."""
     terminal.shell("sed -i '/^strandline.remote.restore.point.interval.ms=/d' node?.properties")
 
 
-def cluster_at_level_3(terminal):
+def cluster_at_level_4(terminal):
     adjusted_cluster(terminal, disable_restore_points)
-    terminal.shell("kafka-features.sh downgrade --feature strandline.version=3")
+    terminal.shell("kafka-features.sh downgrade --feature strandline.version=4")
 
 
-page = Page("docs/UPGRADING.md", cluster_at_level_3, is_task_page=True)
+page = Page("docs/UPGRADING.md", cluster_at_level_4, is_task_page=True)
 page.expect(r"strandline upgrade status", within=30)
 page.expect(r"strandline upgrade status", nth=1, exact=r"strandline.version is \d+")
 page.expect(r"kafka-features.sh upgrade --feature strandline.version", exact=r"upgraded to \d+")
@@ -22,4 +22,4 @@ page.expect(r"kafka-features.sh upgrade --feature strandline.version", exact=r"u
 
 @page.check(r"strandline upgrade status", nth=2)
 def the_level_is_raised(_, output):
-    return "strandline.version is 4." in output
+    return "strandline.version is 5." in output
