@@ -206,7 +206,7 @@ suite_link() {
     check "link: verify" expect '^payments: [0-9]+ equal record\(s\); 0 offset' printed verify
     check "link: ACLs" expect 'the source has no authorizer' printed acls
     round=$SECONDS
-    check "link: promote" expect '^orders +promoted +100 ' printed promote
+    check "link: promote" expect '^orders +promoted +100 ' printed 'promote old$'
     echo "        the promotion took about $((SECONDS - round)) s"
     total=$(wc -l <"$WORK/orders")
     cut -d: -f2 "$WORK/orders" | sort >"$WORK/all"
@@ -218,8 +218,8 @@ suite_link() {
     check "link: nothing was written to Kafka" expect '^__consumer_offsets __transaction_state orders orders-by-key orders-steady payments $' \
         bash -c "${topics[*]} --list | tr '\n' ' '"
     check "link: a topic comes too late" "${topics[@]}" --create --topic orders-late
-    check "link: promote then fails" wait_for not printed promote
-    check "link: it names the topic" says 'orders-late matches, but is not copied' printed promote
+    check "link: promote then fails" wait_for not printed 'promote old$'
+    check "link: it names the topic" says 'orders-late matches, but is not copied' printed 'promote old$'
     check "link: delete" printed delete
     check "link: a record" bash -c "echo intact | kcat -b $SOURCE -P -t orders-late"
     # Kafka serves a corrupt batch as it is.
