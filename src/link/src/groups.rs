@@ -23,7 +23,7 @@ use crate::report::SyncReport;
 use crate::selection::Selection;
 use crate::source::{REQUEST_TIMEOUT, Source, SourceMetadata, describe};
 use crate::status::{GroupStatus, Progress};
-use crate::survey::{CONCURRENT_GROUPS, ListedGroup, SourceGroup, SourceGroups};
+use crate::survey::{CONCURRENT_GROUPS, Detail, ListedGroup, SourceGroup, SourceGroups};
 use crate::sync::SourceEnds;
 
 /// The first version of OffsetFetch that tells of open transactions.
@@ -64,10 +64,12 @@ pub(crate) struct GroupPass<'a> {
     pub metadata: &'a SourceMetadata,
     pub ends: &'a SourceEnds,
     pub progress: &'a Progress,
+    pub detail: Detail,
 }
 
 struct GroupCopy {
     state: String,
+    is_active: bool,
     seen: Seen,
     /// The reason why the group keeps a promotion waiting.
     obstacle: Option<String>,
@@ -106,7 +108,7 @@ impl GroupCopier {
             });
         }
         let mut unstable = pass.unstable_groups(listed.iter()).await;
-        let groups = pass.source.read_groups(listed).await;
+        let groups = pass.source.read_groups(listed, pass.detail).await;
         let seen = &self.seen;
         let copies = groups.iter().map(|(name, group)| {
             let unstable = unstable.remove(name);
@@ -122,7 +124,7 @@ impl GroupCopier {
         let copies: Vec<_> = copies.buffered(CONCURRENT_GROUPS).collect().await;
         let mut obstacle = None;
         for (group, copy) in copies {
-            let state = match copy {
+            let (state, is_active) = match copy {
                 Ok(None) => {
                     self.seen.remove(&group);
                     continue;
@@ -130,7 +132,7 @@ impl GroupCopier {
                 Ok(Some(copy)) => {
                     obstacle = obstacle.or(copy.obstacle);
                     self.seen.insert(group.clone(), copy.seen);
-                    copy.state
+                    (copy.state, copy.is_active)
                 }
                 Err(problem) => {
                     let line =
@@ -140,7 +142,7 @@ impl GroupCopier {
                         report.problems.push(line.clone());
                     }
                     obstacle = obstacle.or(Some(line));
-                    format!("not copied: {problem}")
+                    (format!("not copied: {problem}"), false)
                 }
             };
             if state == LOST {
@@ -148,7 +150,11 @@ impl GroupCopier {
                     "group {group} has read in this cluster, and has lost offsets since; reset them, or get the source's with `link promote --group`"
                 ));
             }
-            report.groups.push(GroupStatus { group, state });
+            report.groups.push(GroupStatus {
+                group,
+                state,
+                is_active,
+            });
         }
         let is_checked = |name: &String| report.groups.iter().any(|one| one.group == *name);
         let mut moves = pass.link.moves();
@@ -186,7 +192,7 @@ impl GroupPass<'_> {
         }
     }
 
-    /// `None` if the group has no offset in a mirror.
+    /// `None` if the group reads no mirror.
     async fn copy_group(
         &self,
         name: &str,
@@ -258,8 +264,14 @@ impl GroupPass<'_> {
             copied.push((partition.clone(), *at));
             request.offsets.push(up_to(end));
         }
-        let is_followed = !request.offsets.is_empty() || !request.waiting.is_empty();
-        if !is_followed && request.of_promoted.is_empty() && !self.is_promoting(name) {
+        let read: Vec<_> = group
+            .topics()
+            .into_iter()
+            .filter_map(|topic| self.mirror(topic))
+            .collect();
+        let is_followed = read.iter().any(|one| one.is_read_only());
+        let is_compared = is_followed || read.iter().any(|one| !one.end_offsets.is_empty());
+        if !is_compared && !self.is_promoting(name) {
             return Ok(None);
         }
         let state = self.send(request, group.listed).await?;
@@ -278,7 +290,10 @@ impl GroupPass<'_> {
             obstacle = Some(format!("group {name} is {BEHIND}"));
         }
         let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
-        let state = match (&*state, topics_outside(self.image, self.metadata, group)) {
+        let state = match (
+            &*state,
+            topics_outside(self.image, &self.link.name, self.metadata, group),
+        ) {
             (LOST, _) => state,
             (RESET | LATE, _) if has_moved => RETURNED.into(),
             _ if has_moved && is_active => format!("{MOVED}, but it is active at the source again"),
@@ -291,6 +306,7 @@ impl GroupPass<'_> {
         };
         Ok(Some(GroupCopy {
             state,
+            is_active,
             seen,
             obstacle,
         }))

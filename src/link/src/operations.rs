@@ -227,6 +227,7 @@ impl Links {
             metadata: &metadata,
             rejected: &rejected.collect(),
             states: &[],
+            is_cut_over: false,
         };
         let objections = readiness.objections(&groups, hidden, None);
         let mut warnings = Vec::new();

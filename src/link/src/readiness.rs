@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::{GroupMove, Link, Mirror};
 
-use crate::commits::{LATE, LOST, RESET};
+use crate::commits::{AHEAD, LATE, LOST, RESET};
 use crate::durability::replicas_of;
 use crate::groups::RETURNED;
 use crate::report::shortened_line;
@@ -44,8 +44,10 @@ pub(crate) struct Readiness<'a> {
     pub metadata: &'a SourceMetadata,
     /// By topic, the reason why an attempt to add its mirror has failed.
     pub rejected: &'a BTreeMap<String, String>,
-    /// From the first broker's last pass.
+    /// From the first broker's last pass, in the order of their names.
     pub states: &'a [GroupStatus],
+    /// Before that, groups are expected to be active at the source.
+    pub is_cut_over: bool,
 }
 
 impl Objection {
@@ -82,7 +84,7 @@ impl Objection {
 
     /// Whether the subject is a group.
     pub fn concerns_group(&self) -> bool {
-        ["partial", "stale", "active", "unchecked"].contains(&self.kind())
+        ["partial", "stale", "ahead", "active", "unchecked"].contains(&self.kind())
     }
 
     /// Whether the next check may not find it, although nobody decides anything.
@@ -100,15 +102,20 @@ impl Objection {
     }
 }
 
-/// The topics of the source that a group reads, and whose offsets no link copies.
+/// The topics of the source that a group reads, and whose offsets this link does not copy. Another
+/// link may leave the group out, and is not part of this link's promotion.
 pub(crate) fn topics_outside<'a>(
     image: &ClusterImage,
+    link: &str,
     metadata: &SourceMetadata,
     group: &'a SourceGroup,
 ) -> Option<String> {
     let is_mirror = |name: &str| image.topic(name).and_then(|t| image.links().mirror(t.id));
     let mut outside: BTreeSet<&'a str> = group.topics();
-    outside.retain(|name| metadata.topics.contains_key(*name) && is_mirror(name).is_none());
+    outside.retain(|name| {
+        metadata.topics.contains_key(*name)
+            && is_mirror(name).is_none_or(|mirror| mirror.link != link)
+    });
     let first = outside.first()?;
     Some(match outside.len() - 1 {
         0 => (*first).to_owned(),
@@ -218,14 +225,15 @@ impl Readiness<'_> {
         if is_named || switching.is_some() {
             objections.extend(self.of_state(name, is_named));
         }
-        if let Some(outside) = topics_outside(self.image, self.metadata, group)
+        if let Some(outside) = topics_outside(self.image, &self.link.name, self.metadata, group)
             && (is_named || switching.is_some() && !has_moved)
         {
-            let message = format!("group {name} also reads {outside}, which no link copies");
+            let message =
+                format!("group {name} also reads {outside}, which this link does not copy");
             objections.push(Objection::new("partial", name, message));
         }
-        if let Some(topic) = switching.filter(|_| scope.is_some() && !is_named)
-            && group.listed.may_have_members
+        if let Some(topic) = switching.filter(|_| self.is_cut_over && !is_named)
+            && (group.listed.may_have_members || self.status(name).is_some_and(|one| one.is_active))
         {
             let message = format!(
                 "group {name} still reads {topic} at the source, and would get no more records; move it first, or add it with --group"
@@ -235,9 +243,22 @@ impl Readiness<'_> {
         objections
     }
 
-    /// A group whose offsets here are known to be lower than at the source would repeat records.
+    fn status(&self, group: &str) -> Option<&GroupStatus> {
+        let found = self
+            .states
+            .binary_search_by(|one| one.group.as_str().cmp(group));
+        self.states.get(found.ok()?)
+    }
+
+    /// A group whose offsets in this cluster are not the source's would repeat or skip records.
     fn of_state(&self, name: &str, is_named: bool) -> Option<Objection> {
-        let state = &*self.states.iter().find(|one| one.group == name)?.state;
+        let state = &*self.status(name)?.state;
+        if is_named && state == AHEAD {
+            let message = format!(
+                "group {name} has read further in this cluster, so consumers that come from the source would skip records; reset its offsets in this cluster, unless it has moved already"
+            );
+            return Some(Objection::new("ahead", name, message));
+        }
         let remedy = match state {
             // The promotion of the group copies these.
             LATE | RETURNED if is_named => return None,

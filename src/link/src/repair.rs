@@ -48,8 +48,16 @@ impl Links {
         let mut mirrors = mirrors(&image, name);
         if let Some(only) = &request.topic {
             mirrors.retain(|(_, topic)| *topic.name == **only);
-            if mirrors.is_empty() {
-                return Err(LinkError::NoMirror(only.clone(), name.into()));
+            let (_, topic) = mirrors
+                .first()
+                .ok_or_else(|| LinkError::NoMirror(only.clone(), name.into()))?;
+            if let Some(number) = request
+                .partition
+                .filter(|one| !topic.partitions.contains_key(one))
+            {
+                return Err(LinkError::Invalid(format!(
+                    "{only} has no partition {number}"
+                )));
             }
         }
         mirrors.sort_by_key(|(_, topic)| &topic.name);

@@ -230,6 +230,7 @@ mod tests {
         let group = GroupStatus {
             group: "g".repeat(1 << 20),
             state: String::new(),
+            is_active: false,
         };
         let report = SyncReport {
             problems: vec!["p".repeat(30_000); 5],

@@ -37,10 +37,13 @@ pub(crate) fn compile(text: &str) -> Result<Regex, LinkError> {
             "a pattern has at most {MAX_PATTERN_BYTES} bytes"
         )));
     }
-    pattern::compile(text).map_err(|error| {
-        let reason = pattern::reason(&error);
-        LinkError::Invalid(format!("{text} is no regular expression: {reason}"))
-    })
+    // The name of a group may have a line feed.
+    pattern::compile(text)
+        .and_then(|_| pattern::compile(&format!("(?s){text}")))
+        .map_err(|error| {
+            let reason = pattern::reason(&error);
+            LinkError::Invalid(format!("{text} is no regular expression: {reason}"))
+        })
 }
 
 fn texts_of(link: &Link) -> (String, String, Exclusions) {
@@ -108,5 +111,7 @@ mod tests {
             only_internal_topics: true,
         });
         assert_eq!(taken(&link), [true, false, true, false]);
+        link.groups = ".*".into();
+        assert!(Selection::of(&link).unwrap().takes_group("two\nlines"));
     }
 }

@@ -71,6 +71,10 @@ pub struct MirrorStatus {
     #[serde(default)]
     #[doc(hidden)]
     pub skipped_offsets: i64,
+    /// The topic has become writable by a failover, and so may lack records.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub is_failed_over: bool,
     /// By a quota of the source.
     #[serde(default)]
     #[doc(hidden)]
@@ -85,6 +89,11 @@ pub struct GroupStatus {
     /// `exact`, or the difference between the committed offsets here and at the source.
     #[n(1)]
     pub state: String,
+    /// The group has members at the source, or has just committed there.
+    #[cbor(n(2), default)]
+    #[serde(default)]
+    #[doc(hidden)]
+    pub is_active: bool,
 }
 
 /// Of one broker.
@@ -305,6 +314,7 @@ fn mirror_status(
         cancellation: mirror.reason.clone().filter(|_| !is_failed),
         skipped_offsets: mirror.skipped_offsets(),
         is_throttled: false,
+        is_failed_over: !mirror.is_read_only() && mirror.end_offsets.is_empty(),
     };
     for (index, name) in partitions_of(topic).enumerate() {
         let own = progress.get(&name);

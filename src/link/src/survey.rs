@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use kafka_protocol::messages as m;
-use strandline_client::{ClientError, check, committed};
+use strandline_client::{ClientError, check, committed, decode_assignment};
 use strandline_types::acl::AclOperation;
 use strandline_types::{Offset, TopicPartition};
 use strandline_wire::share::{
@@ -33,6 +33,15 @@ pub(crate) struct SourceGroup {
     /// From before the offsets were read, so a group without members has no later commit.
     pub listed: ListedGroup,
     pub offsets: Result<Vec<SourceOffset>, ClientError>,
+    /// The topics of its members, in which it may not have committed yet.
+    pub assigned: BTreeSet<String>,
+}
+
+/// Assignments cost a request for each running group, and only a check needs them.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Detail {
+    Offsets,
+    Assignments,
 }
 
 pub(crate) type SourceGroups = BTreeMap<String, SourceGroup>;
@@ -47,7 +56,10 @@ pub(crate) struct Hidden {
 impl SourceGroup {
     pub fn topics(&self) -> BTreeSet<&str> {
         let offsets = self.offsets.iter().flatten();
-        offsets.map(|(partition, ..)| &*partition.topic).collect()
+        let committed = offsets.map(|(partition, ..)| &*partition.topic);
+        committed
+            .chain(self.assigned.iter().map(String::as_str))
+            .collect()
     }
 }
 
@@ -93,13 +105,75 @@ impl Source {
         Ok(listed.collect())
     }
 
-    pub async fn read_groups(&self, listed: BTreeMap<String, ListedGroup>) -> SourceGroups {
+    pub async fn read_groups(
+        &self,
+        listed: BTreeMap<String, ListedGroup>,
+        detail: Detail,
+    ) -> SourceGroups {
         let reads = listed.into_iter().map(|(group, listed)| async move {
-            let offsets = self.read_offsets(&group, listed).await;
-            (group, SourceGroup { listed, offsets })
+            let mut assigned = BTreeSet::new();
+            let read = async {
+                if detail == Detail::Assignments
+                    && listed.may_have_members
+                    && !listed.is_share_group
+                {
+                    assigned = self.assigned_topics(&group).await?;
+                }
+                self.read_offsets(&group, listed).await
+            };
+            let offsets = read.await;
+            (
+                group,
+                SourceGroup {
+                    listed,
+                    offsets,
+                    assigned,
+                },
+            )
         });
         let reads = stream::iter(reads.collect::<Vec<_>>());
         reads.buffer_unordered(CONCURRENT_GROUPS).collect().await
+    }
+
+    /// Of a classic or a consumer group. Each kind of description fails for the other kind of group.
+    async fn assigned_topics(&self, group: &str) -> Result<BTreeSet<String>, ClientError> {
+        let is_other_kind = |code| {
+            [ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion]
+                .map(ErrorCode::code)
+                .contains(&code)
+        };
+        let ids = vec![m::GroupId(text(group))];
+        let request = m::DescribeGroupsRequest::default().with_groups(ids.clone());
+        let code =
+            |all: &m::DescribeGroupsResponse| all.groups.first().map_or(0, |one| one.error_code);
+        let described = self.cluster.call_coordinator(group, &request, code).await?;
+        let classic = described.groups.into_iter().next().unwrap_or_default();
+        if !is_other_kind(classic.error_code) && &*classic.group_state != "Dead" {
+            check(group, classic.error_code, None)?;
+            let members = classic
+                .members
+                .iter()
+                .filter(|_| &*classic.protocol_type == "consumer");
+            let assigned =
+                members.filter_map(|member| decode_assignment(&member.member_assignment));
+            return Ok(assigned.flatten().map(|(topic, _)| topic).collect());
+        }
+        let request = m::ConsumerGroupDescribeRequest::default().with_group_ids(ids);
+        let code = |all: &m::ConsumerGroupDescribeResponse| {
+            all.groups.first().map_or(0, |one| one.error_code)
+        };
+        let described = match self.cluster.call_coordinator(group, &request, code).await {
+            Err(ClientError::UnsupportedApi { .. }) => return Ok(BTreeSet::new()),
+            described => described?,
+        };
+        // Kafka hides a group that reads a hidden topic, which has its own objection.
+        let hidden = ErrorCode::TopicAuthorizationFailed.code();
+        if !is_other_kind(code(&described)) && code(&described) != hidden {
+            check(group, code(&described), None)?;
+        }
+        let members = described.groups.iter().flat_map(|one| &one.members);
+        let topics = members.flat_map(|member| &member.target_assignment.topic_partitions);
+        Ok(topics.map(|topic| topic.topic_name.to_string()).collect())
     }
 
     async fn read_offsets(
@@ -169,6 +243,6 @@ impl Source {
     /// The groups that the link takes. The error is a message for an operator.
     pub async fn groups(&self, selection: &Selection) -> Result<SourceGroups, String> {
         let listed = self.list_groups(selection).await.map_err(describe)?;
-        Ok(self.read_groups(listed).await)
+        Ok(self.read_groups(listed, Detail::Assignments).await)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
-use strandline_metadata::link::{LinkAction, LinkCommand, MirrorState};
+use strandline_metadata::link::{LinkAction, LinkCommand, Mirror, MirrorState};
 
 use crate::readiness::{Objection, Readiness, Scope};
 use crate::selection::{Selection, compile};
@@ -14,13 +14,15 @@ use crate::survey::{SourceGroup, SourceGroups};
 use crate::sync::mirrors;
 use crate::{LinkError, Links};
 
-/// Without topics, a pattern or groups, the whole link is meant.
+/// Without topics, groups or patterns, the whole link is meant.
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct PromotionRequest {
     pub topics: Vec<String>,
     pub topic_pattern: Option<String>,
     pub groups: Vec<String>,
+    /// For the groups that read a mirror of the link.
+    pub group_pattern: Option<String>,
     /// The names or kinds of objections.
     pub accepted: Vec<String>,
     pub is_dry_run: bool,
@@ -31,6 +33,8 @@ pub struct PromotionRequest {
 pub struct PromotionPlan {
     pub topics: BTreeSet<String>,
     pub groups: BTreeSet<String>,
+    /// Those of the topics that were writable before.
+    pub writable: BTreeSet<String>,
     /// If there is one, nothing was changed.
     pub objections: Vec<Objection>,
     pub accepted: Vec<Objection>,
@@ -56,8 +60,19 @@ impl PromotionRequest {
             topics.extend(matching.map(|name| (*name).to_owned()));
         }
         let groups: BTreeSet<_> = self.groups.iter().cloned().collect();
-        Ok((!topics.is_empty() || !groups.is_empty()).then_some(Scope { topics, groups }))
+        let is_part = !topics.is_empty() || !groups.is_empty() || self.group_pattern.is_some();
+        Ok(is_part.then_some(Scope { topics, groups }))
     }
+}
+
+fn mirrors_read<'a>(
+    image: &'a ClusterImage,
+    link: &str,
+    group: &'a SourceGroup,
+) -> Vec<(&'a str, &'a Mirror)> {
+    let mirror_of = |topic| Some((topic, &**image.links().mirror(image.topic(topic)?.id)?));
+    let mirrors = group.topics().into_iter().filter_map(mirror_of);
+    mirrors.filter(|(_, mirror)| mirror.link == link).collect()
 }
 
 /// A misspelt group would be reported as moved, while the real one goes on at the source. A group
@@ -70,10 +85,7 @@ fn check_groups(
 ) -> Result<(), LinkError> {
     for name in &scope.groups {
         let group = groups.get(name);
-        let topics = group.into_iter().flat_map(SourceGroup::topics);
-        let mirrors =
-            topics.filter_map(|topic| Some((topic, image.links().mirror(image.topic(topic)?.id)?)));
-        let mirrors: Vec<_> = mirrors.filter(|(_, mirror)| mirror.link == link).collect();
+        let mirrors = group.map_or(Vec::new(), |group| mirrors_read(image, link, group));
         if mirrors.is_empty() && group.is_none_or(|group| group.offsets.is_ok()) {
             return Err(LinkError::Invalid(format!(
                 "link {link} copies no offset of group {name}: the group has none in a mirror, or does not match the link's pattern"
@@ -100,7 +112,8 @@ impl Links {
         request: &PromotionRequest,
     ) -> Result<PromotionPlan, LinkError> {
         let link = self.link(name)?;
-        let scope = request.scope(&self.image(), name)?;
+        let mut scope = request.scope(&self.image(), name)?;
+        let group_pattern = request.group_pattern.as_deref().map(compile).transpose()?;
         let selection = Selection::of(&link)?;
         let source = Source::open(&self.node, &link).await;
         let source = source.map_err(LinkError::Invalid)?;
@@ -112,7 +125,20 @@ impl Links {
         );
         let hidden = hidden.map_err(|error| LinkError::Source(describe(error)))?;
         let (image, link) = (self.image(), self.link(name)?);
-        if let Some((scope, groups)) = scope.as_ref().zip(groups.as_ref().ok()) {
+        if let Some((scope, groups)) = scope.as_mut().zip(groups.as_ref().ok()) {
+            if let Some(pattern) = group_pattern {
+                let reads_link = |group| !mirrors_read(&image, name, group).is_empty();
+                let matching = groups
+                    .iter()
+                    .filter(|(id, group)| pattern.is_match(id) && reads_link(group));
+                let matching: Vec<_> = matching.map(|(id, _)| id.clone()).collect();
+                if matching.is_empty() {
+                    return Err(LinkError::Invalid(format!(
+                        "no group that reads a mirror of link {name} matches the pattern"
+                    )));
+                }
+                scope.groups.extend(matching);
+            }
             check_groups(&image, name, scope, groups)?;
         }
         let readiness = Readiness {
@@ -122,6 +148,7 @@ impl Links {
             metadata: &metadata,
             rejected: &BTreeMap::new(),
             states: &report.groups,
+            is_cut_over: true,
         };
         let mut found = readiness.objections(&groups, hidden, scope.as_ref());
         // Release 0.1.3 never has a fresh report, and knows no state that is an objection.
@@ -157,7 +184,12 @@ impl Links {
         if objections.is_empty() && !request.is_dry_run {
             self.commit(command).await?;
         }
+        let writable = mirrors(&image, name)
+            .into_iter()
+            .filter(|(mirror, _)| !mirror.is_read_only());
+        let writable = writable.map(|(_, topic)| topic.name.to_string());
         Ok(PromotionPlan {
+            writable: writable.filter(|topic| topics.contains(topic)).collect(),
             topics,
             groups,
             objections,

@@ -21,7 +21,7 @@ use crate::selection::Selection;
 use crate::slot::note_interval_ms;
 use crate::source::{Source, SourceMetadata, describe};
 use crate::status::Progress;
-use crate::survey::Hidden;
+use crate::survey::{Detail, Hidden};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Unless a promotion or a change of the link needs them earlier.
@@ -38,6 +38,7 @@ pub(crate) struct Synchroniser {
     source: Option<Source>,
     selection: Option<Selection>,
     followed: Option<Followed>,
+    /// `None` if a status waits for the next pass.
     hidden: Option<Hidden>,
     groups: GroupCopier,
     promotion: Promotion,
@@ -192,6 +193,10 @@ impl Synchroniser {
                 problems: None,
             },
         };
+        let detail = match self.hidden {
+            Some(_) => Detail::Offsets,
+            None => Detail::Assignments,
+        };
         let hidden = match self.hidden {
             Some(hidden) => hidden,
             None => *self.hidden.insert(source.hidden().await.map_err(describe)?),
@@ -268,6 +273,7 @@ impl Synchroniser {
             metadata: &metadata,
             ends: &ends,
             progress: &progress,
+            detail,
         };
         let (groups, unready) = self.groups.copy(&pass, report).await;
         let readiness = Readiness {
@@ -277,6 +283,7 @@ impl Synchroniser {
             metadata: &metadata,
             rejected: &rejected,
             states: &report.groups,
+            is_cut_over: false,
         };
         report.objections = readiness.objections(&groups, hidden, None);
         let missing = report.objections.iter().filter(|one| {

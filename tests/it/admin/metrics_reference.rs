@@ -30,9 +30,10 @@ push intervals, but not within a minute. [RESOURCE-LIMITS.md](RESOURCE-LIMITS.md
 ";
 
 /// The labels of the metrics that have samples only under a quota, with a link or the relay, or with several voters.
-const UNSAMPLED: [(&str, &str); 4] = [
+const UNSAMPLED: [(&str, &str); 5] = [
     ("strandline_relay_bytes_", "`topic`, `path`"),
     ("strandline_link_lag_", "`link`, `topic`"),
+    ("strandline_link_skipped_", "`link`, `topic`"),
     ("strandline_quota_", "`quota`, `user`"),
     ("strandline_quorum_voter_", "`voter`"),
 ];

@@ -16,6 +16,7 @@ mod hung_metadata_logs;
 mod hung_uploads;
 mod job;
 mod lanes;
+mod links;
 mod long_requests;
 mod new_replicas;
 mod producer_ids;

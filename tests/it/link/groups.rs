@@ -108,7 +108,7 @@ async fn a_group_is_exact_only_if_nothing_can_differ_and_otherwise_holds_a_promo
     act(&target, "resume").await;
     join(&target).await;
     commit(&source, "b", 100).await;
-    act(&target, "promote&topic=b").await;
+    act(&target, "promote&topic=b&accept=[%22active%22]").await;
     shows(
         &http,
         "/promotion_obstacle",

@@ -66,6 +66,33 @@ async fn all_four_commands_name_what_was_never_copied_and_a_promotion_needs_each
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_mirror_of_another_link_is_outside_and_a_failover_is_no_promotion() {
+    let source = start_source(&[]).await;
+    for topic in ["a", "b"] {
+        filled(&source, topic, &[], 10).await;
+        commit(&source, topic, 3).await;
+    }
+    let from = source.address();
+    let second = ("strandline.link.two.bootstrap.servers", &*from);
+    let target = TestBroker::start(&[(SERVERS, &from), second]).await;
+    post(&target, "/links?name=two&topics=b&groups=none").await;
+    wait_for_offset(&target, "b", LATEST, 10).await;
+    post(&target, "/links?name=old&topics=a").await;
+    is_at(&target, "a", 3).await;
+    super::groups::join(&source).await;
+    let plan = post(&target, "/links/promotion?name=old").await;
+    assert_eq!(names(&plan["objections"]), ["partial:g", "active:g"]);
+    rejects(
+        &target,
+        "POST /links/repair?name=old&topic=a&partition=7",
+        "no partition 7",
+    )
+    .await;
+    act(&target, "failover").await;
+    shows(&target.http_address(), "/mirrors/0/is_failed_over", "true").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_link_of_level_4_keeps_its_topics_and_names_the_others() {
     let source = start_source(&[]).await;
     for topic in ["__connect", "a"] {

@@ -93,9 +93,36 @@ async fn a_group_that_reads_a_promoted_topic_at_the_source_is_late_until_it_is_p
     commit(&source, "b", 100).await;
     shows(&http, "/groups/0/state", "late").await;
     is_at(&target, "b", 80).await;
-    post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
+    post(&target, "/links/promotion?name=old&group_pattern=.*").await;
     shows(&http, "/groups/0/state", "moved").await;
     is_at(&target, "b", 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_commits_and_commits_without_a_member_are_both_active() {
+    let source = start_source(&[]).await;
+    filled(&source, "a", &[], 100).await;
+    join(&source).await;
+    let cluster = Cluster::new(&source.address(), ClientOptions::default());
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "a", LATEST, 100).await;
+    let mut offset = 0;
+    let found = strandline_tests::within(strandline_tests::PATIENCE, "both groups", async || {
+        offset += 1;
+        let offsets = [(("a".into(), 0), offset)].into();
+        commit_offsets(&cluster, "flink", ("", -1), &offsets)
+            .await
+            .unwrap();
+        let plan = post(
+            &target,
+            "/links/promotion?name=old&topic_pattern=a&dry_run=true",
+        )
+        .await;
+        let names = [0, 1].map(|index| plan["objections"][index]["name"].clone());
+        (names == ["active:flink", "active:g"]).then_some(())
+    });
+    found.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,6 +131,10 @@ async fn a_group_that_has_read_here_does_not_get_old_offsets_after_a_new_copy() 
     let http = target.http_address();
     commit(&target, "a", 100).await;
     shows(&http, "/groups/0/state", "ahead").await;
+    assert_eq!(
+        post(&target, WAVE).await["objections"][0]["name"],
+        "ahead:g"
+    );
     delete_topic(&target.address(), "a").await;
     becomes_equal(&source.address(), &target.address(), "a").await;
     shows(&http, "/groups/0/state", "lost").await;

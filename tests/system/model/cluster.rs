@@ -116,6 +116,8 @@ pub struct Cluster {
     pub security: Option<Security>,
     /// The file in which the test has changed a byte.
     pub corrupt_file: OnceLock<PathBuf>,
+    /// The end of the offsets that the test has deleted at a link's source before their copy.
+    pub gap_end: OnceLock<i64>,
     binary: PathBuf,
     flush_shim: PathBuf,
     directory: PathBuf,
@@ -139,6 +141,7 @@ impl Cluster {
             store: Store::start(directory)?,
             security: None,
             corrupt_file: OnceLock::new(),
+            gap_end: OnceLock::new(),
             binary: options.binary.clone(),
             flush_shim: flush_shim::build(directory)?,
             directory: directory.to_owned(),
@@ -334,6 +337,7 @@ impl Cluster {
                 line.clear();
                 let is_expected = text.contains(&format!(" failed at {STORE_URL} "))
                     || self.corrupt_file.get().is_some_and(|file| text.contains(&*file.to_string_lossy()))
+                    || self.gap_end.get().is_some_and(|end| text.contains(&format!(" to {} before they were copied", end - 1)))
 // The test revokes keys, also while a broker checks its prefix.
                     || text.contains(": InvalidAccessKeyId ")
                     || text.contains("not restored from the restore point")

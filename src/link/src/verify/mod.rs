@@ -14,7 +14,7 @@ use kafka_protocol::messages as m;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::TopicImage;
 use strandline_metadata::config::TopicConfig;
-use strandline_metadata::link::Mirror;
+use strandline_metadata::link::{Mirror, MirrorState};
 use strandline_types::{BrokerId, Offset, TopicPartition};
 use strandline_wire::ApiKey;
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
@@ -214,6 +214,7 @@ impl Links {
             metadata: &metadata,
             rejected: &BTreeMap::new(),
             states: &[],
+            is_cut_over: false,
         };
         let objections = readiness.of_topics().into_iter();
         Ok(objections.filter(Objection::concerns_records).collect())
@@ -313,6 +314,16 @@ impl Verification<'_> {
         if end < copied_end {
             return Err(format!(
                 "the source ends at offset {end}, and the mirror at {copied_end}"
+            ));
+        }
+        if mirror.state == MirrorState::Paused
+            && own.high_watermark > 0
+            && start > own.high_watermark
+        {
+            return Err(format!(
+                "the source has deleted the offsets {} to {} while the mirror is paused",
+                own.high_watermark,
+                start - 1
             ));
         }
         let fetch_mirror: &Fetch = &move |request| Box::pin(self.fetch_mirror(leader, request));

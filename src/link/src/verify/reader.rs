@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use kafka_protocol::messages as m;
@@ -22,6 +22,8 @@ use crate::source::describe;
 const FETCH_BYTES: i32 = 1 << 20;
 /// After so many empty responses, no record follows.
 const EMPTY_FETCHES: usize = 10;
+/// Kafka never sends a batch that is larger than its quota allows in a whole window.
+const THROTTLED_TIMEOUT: Duration = Duration::from_secs(120);
 /// In the error of a forwarded fetch whose response is too large for a request between brokers.
 pub(super) const TOO_LARGE: &str = "bytes exceeds the limit";
 
@@ -188,6 +190,7 @@ impl<'a> Reader<'a> {
     /// Leaves no item only at the end.
     async fn fill(&mut self) -> Result<(), String> {
         let mut empty_fetches = 0;
+        let mut progressed = Instant::now();
         while self.items.is_empty() && !self.offsets.is_empty() && empty_fetches < EMPTY_FETCHES {
             let response = match ((self.fetch)(self.request()).await, self.source) {
                 (Err(problem), Some(source)) if problem.contains(TOO_LARGE) => {
@@ -211,6 +214,13 @@ impl<'a> Reader<'a> {
             let decoded = tokio::task::spawn_blocking(move || decode(data, offsets)).await;
             let (items, next) = decoded.map_err(|error| error.to_string())??;
             empty_fetches += usize::from(next == self.offsets.start && throttled.is_zero());
+            if next != self.offsets.start {
+                progressed = Instant::now();
+            } else if progressed.elapsed()
+                > THROTTLED_TIMEOUT.saturating_add(throttled.saturating_mul(2))
+            {
+                return Err(format!("a quota lets no batch through at offset {next}"));
+            }
             self.items = items;
             self.offsets.start = next;
             self.covered_end_offset = next.min(self.offsets.end);

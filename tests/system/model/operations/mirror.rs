@@ -194,6 +194,7 @@ impl<'a> Worker<'a> {
         let session = source.client.init_producer(None, Protocol::V2, 0)?;
         source.write_mirrored(&session)?;
         let gap_end = source.mirrored_end(ReadUncommitted)?;
+        self.run.cluster.gap_end.get_or_init(|| gap_end);
         source.client.delete_records(MIRRORED, gap_end)?;
         self.write_to_source()?;
         self.change_link("resume")?;

@@ -97,6 +97,7 @@ struct PromoteQuery {
     name: String,
     topics: Option<String>,
     topic_pattern: Option<String>,
+    group_pattern: Option<String>,
     groups: Option<String>,
     accept: Option<String>,
     #[serde(default)]
@@ -218,9 +219,12 @@ async fn change_state(
     };
     run(&pages, async move |links| {
         if action == LinkAction::Promote {
+            let mut accepted = parse_names("accept", query.accept.as_deref())?;
+            // This route's callers expect a whole promotion to wait for their groups.
+            accepted.extend(query.topic.is_none().then(|| "active".to_owned()));
             let request = PromotionRequest {
                 topics: query.topic.into_iter().collect(),
-                accepted: parse_names("accept", query.accept.as_deref())?,
+                accepted,
                 ..PromotionRequest::default()
             };
             let plan = links.promote(&query.name, &request).await?;
@@ -240,12 +244,13 @@ async fn change_state(
     .await
 }
 
-/// Checks the link `?name=`, and begins its promotion if the response has no `objections`. Optional: `topics`, `groups` and `accept` (JSON arrays), `topic_pattern` and `dry_run=true`.
+/// Checks the link `?name=`, and begins its promotion if the response has no `objections`. Optional: `topics`, `groups` and `accept` (JSON arrays), `topic_pattern`, `group_pattern` and `dry_run=true`.
 async fn promote(State(pages): State<Arc<Pages>>, Query(query): Query<PromoteQuery>) -> Response {
     run(&pages, async move |links| {
         let request = PromotionRequest {
             topics: parse_names("topics", query.topics.as_deref())?,
             topic_pattern: query.topic_pattern,
+            group_pattern: query.group_pattern,
             groups: parse_names("groups", query.groups.as_deref())?,
             accepted: parse_names("accept", query.accept.as_deref())?,
             is_dry_run: query.dry_run,

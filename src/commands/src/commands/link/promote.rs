@@ -1,5 +1,6 @@
 //! `strandline link promote`.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use strandline_broker::links::{LinkStatus, Objection, PromotionPlan};
@@ -8,6 +9,10 @@ use super::{Output, Selection, output};
 use crate::commands::{print, with_spinner};
 
 const POLL: Duration = Duration::from_millis(250);
+/// The last poll may end this long after the timeout.
+const SHORTEST_POLL: Duration = Duration::from_secs(5);
+/// A URL ends at 64 KiB.
+const MAX_QUERY_BYTES: usize = 60 << 10;
 /// Between two checks, while their objections may pass.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -25,6 +30,9 @@ pub struct Promote {
     /// A group that moves with the topics, or alone; may be repeated. The group must stop at the source, and its offsets are no longer copied afterwards.
     #[arg(long)]
     group: Vec<String>,
+    /// As --group, for all groups that read a mirror and whose whole names match.
+    #[arg(long, value_name = "REGEX")]
+    groups: Option<String>,
     /// Go on despite this objection, or despite all of this kind; may be repeated. A failed mirror that is accepted stays behind.
     #[arg(long, value_name = "OBJECTION")]
     accept: Vec<String>,
@@ -46,12 +54,20 @@ pub(super) enum PromoteError {
     Unchecked,
     #[error("link {0} has no mirror that can be promoted")]
     Empty(String),
+    #[error(
+        "the names do not fit into one request; use the patterns --topics and --groups, and accept whole kinds"
+    )]
+    TooManyNames,
     #[error("these options need a broker of release 0.1.4 or later")]
     OldBroker,
     #[error("{0}")]
     Cancelled(String),
     #[error("the promotion is still pending, and `strandline link resume {0}` cancels it: {1}")]
     Pending(String, String),
+    #[error(
+        "the promotion has begun, and may be pending or done; see `strandline link status {0}` before you start any client: {1}"
+    )]
+    Unknown(String, String),
     #[error("the mirrors are promoted, but the source has more: see the status above")]
     Incomplete,
     /// Of a request, or of the output.
@@ -82,9 +98,21 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
         ("topics", topics),
         ("topic_pattern", arguments.topics.as_deref()),
         ("groups", groups),
+        ("group_pattern", arguments.groups.as_deref()),
         ("accept", accept),
         ("dry_run", arguments.dry_run.then_some("true")),
     ];
+    let values = parameters.iter().filter_map(|(_, value)| *value);
+    let encoded = values.flat_map(str::bytes).map(|byte| {
+        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
+            1
+        } else {
+            3
+        }
+    });
+    if encoded.sum::<usize>() > MAX_QUERY_BYTES {
+        return Err(PromoteError::TooManyNames);
+    }
     let plan = loop {
         let checking = output.pages.call("POST", "/links/promotion", &parameters);
         let plan: PromotionPlan = match with_spinner("checking the source", checking).await {
@@ -116,7 +144,9 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
     }
     let ending = async {
         loop {
-            let status = output.status(Some(name)).await;
+            let limit = timeout.saturating_sub(began.elapsed()).max(SHORTEST_POLL);
+            let status = tokio::time::timeout(limit, output.status(Some(name))).await;
+            let status = status.unwrap_or_else(|_| Err("no status has arrived in time".into()));
             let reasons = match status.map(|links| (stage(&links, &plan), links)) {
                 Ok((Stage::Done, links)) => return Ok(links),
                 Ok((Stage::Cancelled(reason), _)) => return Err(PromoteError::Cancelled(reason)),
@@ -125,12 +155,22 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
                 Err(error) => Err(error),
             };
             if began.elapsed() >= *timeout {
-                return Err(PromoteError::Pending(name.clone(), reasons?));
+                return Err(match reasons {
+                    Ok(reasons) => PromoteError::Pending(name.clone(), reasons),
+                    Err(error) => PromoteError::Unknown(name.clone(), error),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
     };
-    let links = with_spinner("promoting", ending).await?;
+    let links = tokio::select! {
+        links = with_spinner("promoting", ending) => links?,
+        Ok(()) = tokio::signal::ctrl_c() => {
+            return Err(PromoteError::Unknown(name.clone(), "this command was interrupted".into()));
+        }
+    };
+    // The states of the groups may be from the pass that has ended the promotion.
+    let links = output.status(Some(name)).await.unwrap_or(links);
     print(&links, output.json, |links| output::links(links))?;
     let is_part =
         !arguments.topic.is_empty() || arguments.topics.is_some() || !plan.groups.is_empty();
@@ -144,7 +184,12 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
 impl Promote {
     /// On a broker of release 0.1.3, which has no check, and promotes one topic or all.
     async fn begin_unchecked(&self) -> Result<PromotionPlan, PromoteError> {
-        if self.topic.len() > 1 || self.topics.is_some() || !self.group.is_empty() || self.dry_run {
+        if self.topic.len() > 1
+            || self.topics.is_some()
+            || !self.group.is_empty()
+            || self.groups.is_some()
+            || self.dry_run
+        {
             return Err(PromoteError::OldBroker);
         }
         let only = self.topic.first();
@@ -172,6 +217,22 @@ enum Stage {
 
 fn stage(links: &[LinkStatus], plan: &PromotionPlan) -> Stage {
     let mirrors = links.iter().flat_map(|link| &link.mirrors);
+    let listed: BTreeSet<_> = mirrors.clone().map(|one| &one.topic).collect();
+    if let Some(gone) = plan.topics.iter().find(|topic| !listed.contains(topic)) {
+        return Stage::Cancelled(format!(
+            "{gone} was deleted during its promotion; see `strandline link status` for the rest"
+        ));
+    }
+    let is_switching = |topic| plan.topics.contains(topic) && !plan.writable.contains(topic);
+    if let Some(mirror) = mirrors
+        .clone()
+        .find(|one| one.is_failed_over && is_switching(&one.topic))
+    {
+        return Stage::Cancelled(format!(
+            "{} was failed over during its promotion, and may lack records",
+            mirror.topic
+        ));
+    }
     let pending = mirrors.filter(|one| plan.topics.contains(&one.topic) && one.state != "promoted");
     if let Some(stopped) = pending.clone().find(|mirror| mirror.state != "promoting") {
         let reason = stopped.cancellation.as_ref().or(stopped.problem.as_ref());
