@@ -24,6 +24,16 @@ is_mirrored() {
     done
 }
 
+# last_values BOOTSTRAP: the last record of each key of orders-by-key, with its offset and its time.
+last_values() {
+    timeout 60 kcat -b "$1" -C -t orders-by-key -e -q -f '%k %o %T %s\n' | awk '{last[$1] = $0} END {for (key in last) print last[key]}' | sort
+}
+
+# The mirror has its source's segment size, so each side compacts at its own pace.
+has_last_values() {
+    last_values "$SOURCE" >"$WORK/expected" && [ -s "$WORK/expected" ] && last_values "$BOOTSTRAP" | cmp - "$WORK/expected"
+}
+
 write_orders() {
     local codec
     for codec in none gzip snappy lz4 zstd; do
@@ -199,7 +209,8 @@ suite_link() {
     for client in java librdkafka; do
         check "link: a group of $client reads a part" consumed_by $client "$SOURCE" 7000
     done
-    for round in orders payments orders-by-key orders-steady; do
+    check "link: each key has the same last record at the same offset" wait_for has_last_values
+    for round in orders payments orders-steady; do
         check "link: $round has the same records at the same offsets" wait_for is_mirrored $round
     done
     check "link: status" wait_for expect 'group java: exact' printed status

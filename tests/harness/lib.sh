@@ -17,7 +17,11 @@ MINIO_PID=""
 DOCKER_PID=""
 STORE_PID=""
 
+OWNER_PID=$BASHPID
+
 cleanup() {
+    # A child that gets a signal before its exec still has this trap.
+    [ "$BASHPID" = "$OWNER_PID" ] || return
     [ -n "$BROKER_PID" ] && kill "$BROKER_PID" 2>/dev/null
     [ ${#CLUSTER_PIDS[@]} -gt 0 ] && kill "${CLUSTER_PIDS[@]}" 2>/dev/null
     [ -n "$MINIO_PID" ] && kill "$MINIO_PID" 2>/dev/null
