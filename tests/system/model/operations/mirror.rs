@@ -208,11 +208,12 @@ impl<'a> Worker<'a> {
             Ok(())
         })?;
         self.await_link("the repair", "active")?;
+        // A restored cluster pauses retention, so the mirror may keep the records before the gap.
         self.client.retry("the end of the gap", |client| {
-            let (start, _) = client.list_offset(MIRRORED, EARLIEST, ReadUncommitted)?;
+            let (end, _) = client.list_offset(MIRRORED, LATEST, ReadUncommitted)?;
             ensure!(
-                start == gap_end,
-                Unavailable(format!("the mirror starts at {start}"))
+                end > gap_end,
+                Unavailable(format!("the mirror ends at {end}"))
             );
             Ok(())
         })?;
