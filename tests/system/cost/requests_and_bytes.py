@@ -126,7 +126,7 @@ def report(machine, proxy):
     ]:
         measured(f"{name}: {found[name]} reported, {actual} counted")
         assert abs(found[name] / actual - 1) <= 0.02
-    assert len(found["savings"]) == 3 and not found["partial"]
+    assert len(found["savings"]) == 3 and not found["partial"], (found["savings"], found["partial"])
     for saving in found["savings"]:
         cluster.tool("kafka-configs", saving["command"].split(maxsplit=3)[3])
 
