@@ -108,7 +108,9 @@ def reads(machine, proxy):
 
 def report(machine, proxy):
     cluster = proxy.cluster(machine, 3, f"{INTERVAL}=86400000\nlog.cleaner.backoff.ms=200")
-    topics = [("paged", 1, "internal.segment.bytes=1100000", 160000), ("bundled", 30, "", 20000), ("compacted", 3, "", 20000)]
+    topics = [("paged", 1, "internal.segment.bytes=1100000", 160000), ("compacted", 3, "", 20000)]
+    # Each of these saves cents with larger segments. Smaller savings are listed only while the rates keep the bill low.
+    topics[1:1] = [(f"bundled{number}", 30, "", 20000) for number in range(3)]
     for topic, partitions, configs, count in topics:
         cluster.create(topic, partitions, f"{REMOTE} {configs} strandline.remote.storage.class=REDUCED_REDUNDANCY")
         write(cluster, topic, ((number % partitions, b"%d" % (number % 999), os.urandom(1000)) for number in range(count)))
