@@ -122,6 +122,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "quorum",
             "security",
             "client",
+            "log",
             "node",
             "replica",
             "remote",

@@ -81,7 +81,7 @@ impl GroupCopier {
         &mut self,
         pass: &GroupPass<'_>,
         report: &mut SyncReport,
-    ) -> (Result<SourceGroups, String>, Option<String>) {
+    ) -> (Result<SourceGroups, ClientError>, Option<String>) {
         let mut mirrors = pass.image.links().mirrors_of(&pass.link.name);
         let is_moving = pass.link.moves().any(|(_, state)| state.is_promoting());
         // After a failover, nothing can be compared.
@@ -91,11 +91,10 @@ impl GroupCopier {
         let mut listed = match pass.source.list_groups(pass.selection).await {
             Ok(listed) => listed,
             Err(error) => {
-                let reason = describe(error);
-                let problem = format!("committed offsets are not copied: {reason}");
+                let problem = format!("committed offsets are not copied: {}", describe(&error));
                 report.problems.push(problem.clone());
                 report.needs_new_client = true;
-                return (Err(reason), Some(problem));
+                return (Err(error), Some(problem));
             }
         };
         // A listing lacks the groups of a coordinator that is down. Their offsets tell whether they are gone.
@@ -199,7 +198,7 @@ impl GroupPass<'_> {
         group: &SourceGroup,
         before: Option<&Seen>,
     ) -> Result<Option<GroupCopy>, String> {
-        let found = group.offsets.as_ref().map_err(ToString::to_string)?;
+        let found = group.offsets.as_ref().map_err(describe)?;
         let mut seen = before.cloned().unwrap_or_default();
         seen.is_share_group = group.listed.is_share_group;
         let offsets = found

@@ -240,7 +240,7 @@ impl Links {
             let warning = "below level 5, a mirror fails when its source deletes records that are not yet copied, and a producer of the source that is not restarted can lose records in this cluster";
             warnings.push(warning.into());
         }
-        let unlisted = groups.as_ref().err();
+        let unlisted = groups.as_ref().err().map(describe);
         warnings.extend(unlisted.map(|problem| format!("the groups cannot be listed: {problem}")));
         let dropped = known.iter().filter(|name| !selection.takes_topic(name));
         warnings.extend(dropped.map(|name| {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use strandline_client::ClientError;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::{GroupMove, Link, Mirror};
 
@@ -15,7 +16,7 @@ use crate::durability::replicas_of;
 use crate::groups::RETURNED;
 use crate::report::shortened_line;
 use crate::selection::Selection;
-use crate::source::SourceMetadata;
+use crate::source::{SourceMetadata, describe};
 use crate::status::GroupStatus;
 use crate::survey::{Hidden, SourceGroup, SourceGroups};
 use crate::sync::mirrors;
@@ -127,7 +128,7 @@ impl Readiness<'_> {
     /// The objections to a promotion of `scope`, or of the whole link.
     pub fn objections(
         &self,
-        groups: &Result<SourceGroups, String>,
+        groups: &Result<SourceGroups, ClientError>,
         hidden: Hidden,
         scope: Option<&Scope>,
     ) -> Vec<Objection> {
@@ -149,7 +150,7 @@ impl Readiness<'_> {
                 objections.extend(groups.flat_map(of_group));
             }
             Err(problem) => {
-                let message = format!("the groups cannot be listed: {problem}");
+                let message = format!("the groups cannot be listed: {}", describe(problem));
                 objections.push(Objection::unchecked(&message));
             }
         }
@@ -208,7 +209,7 @@ impl Readiness<'_> {
     }
 
     fn of_group(&self, name: &str, group: &SourceGroup, scope: Option<&Scope>) -> Vec<Objection> {
-        if let Err(error) = &group.offsets {
+        if let Err(error) = group.offsets.as_ref().map_err(describe) {
             let message = format!(
                 "the offsets of group {name} cannot be read ({error}); allow Describe on it, or leave it out with `link alter --exclude-groups`"
             );

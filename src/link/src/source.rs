@@ -1,5 +1,6 @@
 //! The client of a link's source. Errors are messages for an operator.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,8 +77,8 @@ pub(crate) struct SourceLeader {
     pub epoch: i32,
 }
 
-pub(crate) fn describe(error: ClientError) -> String {
-    match error {
+pub(crate) fn describe(error: impl Borrow<ClientError>) -> String {
+    match error.borrow() {
         ClientError::Unreachable { last, .. } => format!("no broker responds: {last}"),
         error => error.to_string(),
     }

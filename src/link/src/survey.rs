@@ -14,7 +14,7 @@ use strandline_wire::share::{
 use strandline_wire::{ErrorCode, text};
 
 use crate::selection::Selection;
-use crate::source::{Source, describe};
+use crate::source::Source;
 
 pub(crate) const CONCURRENT_GROUPS: usize = 16;
 /// Only an ACL for all topics or groups allows the description of this name.
@@ -240,9 +240,9 @@ impl Source {
         })
     }
 
-    /// The groups that the link takes. The error is a message for an operator.
-    pub async fn groups(&self, selection: &Selection) -> Result<SourceGroups, String> {
-        let listed = self.list_groups(selection).await.map_err(describe)?;
+    /// The groups that the link takes.
+    pub async fn groups(&self, selection: &Selection) -> Result<SourceGroups, ClientError> {
+        let listed = self.list_groups(selection).await?;
         Ok(self.read_groups(listed, Detail::Assignments).await)
     }
 }

@@ -33,7 +33,7 @@ pub struct PromotionRequest {
 pub struct PromotionPlan {
     pub topics: BTreeSet<String>,
     pub groups: BTreeSet<String>,
-    /// Those of the topics that were writable before.
+    /// The topics that were writable already.
     pub writable: BTreeSet<String>,
     /// If there is one, nothing was changed.
     pub objections: Vec<Objection>,
