@@ -43,7 +43,7 @@ async fn levels_are_those_of_the_metadata_and_rise_no_further_than_every_process
         let mut found = all.filter(|f| f.name.as_str() == name);
         found.next().map(|f| f.max_version_level)
     };
-    assert_eq!(finalized(OURS), Some(4));
+    assert_eq!(finalized(OURS), Some(5));
     assert_eq!(finalized("metadata.version"), Some(30));
     assert_eq!(finalized("transaction.version"), Some(2));
     let begins_at_zero = |answer: &m::ApiVersionsResponse| {
@@ -53,7 +53,7 @@ async fn levels_are_those_of_the_metadata_and_rise_no_further_than_every_process
     assert!(begins_at_zero(&told) > 0);
     assert_eq!(begins_at_zero(&features(&mut connection, 3).await), 0);
 
-    assert_eq!(update(&mut connection, OURS, 4).await, (0, String::new()));
+    assert_eq!(update(&mut connection, OURS, 5).await, (0, String::new()));
     let (code, reason) = update(&mut connection, OURS, 99).await;
     assert_eq!(code, ErrorCode::InvalidUpdateVersion.code());
     assert!(
@@ -71,7 +71,7 @@ async fn every_process_of_a_cluster_is_listed_with_its_release() {
     for id in 1..=3 {
         let page = cluster.http_get(id, "/upgrade/status").await;
         let status: UpgradeStatus = serde_json::from_str(&page).unwrap();
-        assert_eq!((status.level, status.members.len()), (4, 3), "{page}");
+        assert_eq!((status.level, status.members.len()), (5, 3), "{page}");
         for member in status.members {
             assert_eq!((member.min_level, member.max_level), (1, 5));
             assert_eq!(member.release, env!("CARGO_PKG_VERSION"));
