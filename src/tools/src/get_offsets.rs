@@ -155,7 +155,16 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             "Skip getting offsets for topic-partition {partition} since it has no leader right now."
         );
     }
-    let found = strandline_client::list_offsets(&cluster, &wanted, timestamp).await;
+    // The metadata name a new leader before it has opened its log. Kafka's tool retries too.
+    let attempt = || async {
+        match strandline_client::list_offsets(&cluster, &wanted, timestamp).await {
+            Err(error) if error.code() == Some(strandline_wire::ErrorCode::NotLeaderOrFollower) => {
+                Err(error)
+            }
+            other => Ok(other),
+        }
+    };
+    let found = cluster.retrying(attempt).await.flatten();
     let found = found.map_err(failed)?;
     for (topic, partition) in wanted {
         let offset = found.get(&(topic.clone(), partition)).map(|(o, _)| *o);
