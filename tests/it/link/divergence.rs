@@ -319,8 +319,8 @@ async fn diverged_records_that_are_only_remote_are_replaced_on_every_replica() {
     every_replica_has(&mut target, &written).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_uploaded_transaction_whose_commit_the_source_has_lost_ends_as_at_the_source() {
+/// The backup has an open transaction from offset 40. Also returns the values before it.
+async fn source_with_commit_after_backup() -> (TestBroker, Vec<Bytes>) {
     let (mut source, before) = source_with(&[], 40).await;
     let from = source.address();
     let transactional = producer(&from, "p", None).await;
@@ -331,58 +331,58 @@ async fn an_uploaded_transaction_whose_commit_the_source_has_lost_ends_as_at_the
     write(&source, 200, 200).await;
     back_up(&mut source).await;
     transactional.commit_transaction().await.unwrap();
-    write(&source, 300, 200).await;
-    let target = TestBroker::start_tiered(&[(SERVERS, &from)]).await;
+    (source, before)
+}
+
+async fn paused_tiered_mirror(from: &str) -> TestBroker {
+    let target = TestBroker::start_tiered(&[(SERVERS, from)]).await;
     post(&target, &format!("{CREATE}{EVICTED}")).await;
     wait_for_offset(&target, "t", EARLIEST_LOCAL, 400).await;
-    becomes_equal(&from, &target.address(), "t").await;
+    becomes_equal(from, &target.address(), "t").await;
     act(&target, "pause").await;
+    target
+}
+
+/// The repair keeps only the values `before`, and the copy then equals the source.
+async fn is_repaired_from(target: &TestBroker, from: &str, before: &[Bytes]) {
+    act(target, "resume").await;
+    repair(&target.http_address()).await;
+    has_values(&target.address(), before).await;
+    act(target, "resume").await;
+    wait_for_offset(target, "t", EARLIEST_LOCAL, 500).await;
+    becomes_equal(from, &target.address(), "t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_uploaded_transaction_whose_commit_the_source_has_lost_ends_as_at_the_source() {
+    let (mut source, before) = source_with_commit_after_backup().await;
+    let from = source.address();
+    write(&source, 300, 200).await;
+    let target = paused_tiered_mirror(&from).await;
     restore(&mut source).await;
     // The new producer aborts the transaction.
     producer(&from, "p", None).await;
     write(&source, 400, 199).await;
-    act(&target, "resume").await;
-    repair(&target.http_address()).await;
-    has_values(&target.address(), &before).await;
-    act(&target, "resume").await;
-    wait_for_offset(&target, "t", EARLIEST_LOCAL, 500).await;
-    becomes_equal(&from, &target.address(), "t").await;
+    is_repaired_from(&target, &from, &before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_uploaded_transaction_whose_abort_the_source_has_lost_is_committed_as_at_the_source() {
-    let (mut source, before) = source_with(&[], 40).await;
-    let from = source.address();
-    let transactional = producer(&from, "p", None).await;
-    transactional.begin_transaction().unwrap();
-    let sent = transactional.send("t", Some(0), &record("open"), 0).await;
-    sent.unwrap();
-    transactional.flush().await;
-    write(&source, 200, 200).await;
-    back_up(&mut source).await;
     // The history with the commit is written first, while the producer is not fenced.
-    transactional.commit_transaction().await.unwrap();
+    let (mut source, before) = source_with_commit_after_backup().await;
+    let from = source.address();
     write(&source, 400, 199).await;
     copy_directory(&mut source, "log", "committed").await;
     restore(&mut source).await;
     // The new producer aborts the transaction.
     producer(&from, "p", None).await;
     write(&source, 300, 200).await;
-    let target = TestBroker::start_tiered(&[(SERVERS, &from)]).await;
-    post(&target, &format!("{CREATE}{EVICTED}")).await;
-    wait_for_offset(&target, "t", EARLIEST_LOCAL, 400).await;
-    becomes_equal(&from, &target.address(), "t").await;
-    act(&target, "pause").await;
+    let target = paused_tiered_mirror(&from).await;
     copy_directory(&mut source, "committed", "log").await;
     eventually("the source shows the committed record", || async {
         let records = consume(&from, "t", true).await?;
         (records.get(40)?.value.as_deref()? == b"open").then_some(())
     })
     .await;
-    act(&target, "resume").await;
-    repair(&target.http_address()).await;
-    has_values(&target.address(), &before).await;
-    act(&target, "resume").await;
-    wait_for_offset(&target, "t", EARLIEST_LOCAL, 500).await;
-    becomes_equal(&from, &target.address(), "t").await;
+    is_repaired_from(&target, &from, &before).await;
 }
