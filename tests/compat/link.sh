@@ -24,14 +24,14 @@ is_mirrored() {
     done
 }
 
-# last_values BOOTSTRAP: the last record of each key of orders-by-key, with its offset and its time.
-last_values() {
+# last_records BOOTSTRAP: the last record of each key of orders-by-key, with its offset and its time.
+last_records() {
     timeout 60 kcat -b "$1" -C -t orders-by-key -e -q -f '%k %o %T %s\n' | awk '{last[$1] = $0} END {for (key in last) print last[key]}' | sort
 }
 
 # The mirror has its source's segment size, so each side compacts at its own pace.
-has_last_values() {
-    last_values "$SOURCE" >"$WORK/expected" && [ -s "$WORK/expected" ] && last_values "$BOOTSTRAP" | cmp - "$WORK/expected"
+has_same_last_records() {
+    last_records "$SOURCE" >"$WORK/expected" && [ -s "$WORK/expected" ] && last_records "$BOOTSTRAP" | cmp - "$WORK/expected"
 }
 
 write_orders() {
@@ -116,8 +116,8 @@ has_lines() {
     [ "$(wc -l <"$1")" -ge "$2" ]
 }
 
-# write_numbers FIRST LAST
-write_numbers() {
+# write_numbered_orders FIRST LAST
+write_numbered_orders() {
     seq "$1" "$2" | tee -a "$WORK/orders" | sed 's/.*/key&:&/' | kcat -b "$SOURCE" -P -t orders -K : -X enable.idempotence=true
 }
 
@@ -138,7 +138,7 @@ suite_link-kafka2() {
     start_broker "strandline.link.old.bootstrap.servers=$SOURCE" || { tail "$WORK/broker.log"; return 1; }
     local -x STRANDLINE_HTTP=127.0.0.1:$HTTP_PORT
     check "link-kafka2: Kafka starts, and creates a topic" wait_for expect 'partition 2, leader [0-9]' kcat -b "$SOURCE" -L -t orders
-    check "link-kafka2: records are written" write_numbers 1 3000
+    check "link-kafka2: records are written" write_numbered_orders 1 3000
     for client in java librdkafka; do
         check "link-kafka2: a group of $client reads a part" consumed_by $client "$SOURCE" 1000
     done
@@ -149,11 +149,11 @@ suite_link-kafka2() {
         check "link-kafka2: the group of $client is exact" wait_for expect "group $client: exact" "${link[@]}" status
     done
     check "link-kafka2: the running group is followed" wait_for expect 'group running: followed' "${link[@]}" status
-    check "link-kafka2: more records are written" write_numbers 3001 4000
+    check "link-kafka2: more records are written" write_numbered_orders 3001 4000
     check "link-kafka2: the running group reads them" wait_for has_lines "$WORK/read.running" 4000
     check "link-kafka2: it is still followed" expect 'group running: followed' "${link[@]}" status
     check "link-kafka2: it stops" finish running
-    check "link-kafka2: records are written that no group has read" write_numbers 4001 5000
+    check "link-kafka2: records are written that no group has read" write_numbered_orders 4001 5000
     check "link-kafka2: it becomes exact" wait_for expect 'group running: exact' "${link[@]}" status
     check "link-kafka2: the same records are at the same offsets" wait_for is_mirrored orders
     check "link-kafka2: verify" expect '^orders: 5000 equal record' "${link[@]}" verify old
@@ -209,7 +209,7 @@ suite_link() {
     for client in java librdkafka; do
         check "link: a group of $client reads a part" consumed_by $client "$SOURCE" 7000
     done
-    check "link: each key has the same last record at the same offset" wait_for has_last_values
+    check "link: each key has the same last record at the same offset" wait_for has_same_last_records
     for round in orders payments orders-steady; do
         check "link: $round has the same records at the same offsets" wait_for is_mirrored $round
     done
