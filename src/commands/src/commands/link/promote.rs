@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use strandline_broker::links::{LinkStatus, Objection, PromotionPlan};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{Output, Selection, output};
 use crate::commands::{print, with_spinner};
@@ -15,6 +16,9 @@ const SHORTEST_POLL: Duration = Duration::from_secs(5);
 const MAX_QUERY_BYTES: usize = 60 << 10;
 /// Between two checks, while their objections may pass.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const INTERRUPTED: &str = "this command was interrupted";
+/// Parts of the errors after which the broker may have executed a request.
+const LOST_RESPONSES: [&str; 2] = ["no HTTP response", "no response within"];
 
 #[derive(clap::Args)]
 #[doc(hidden)]
@@ -68,6 +72,12 @@ pub(super) enum PromoteError {
         "the promotion has begun, and may be pending or done; see `strandline link status {0}` before you start any client: {1}"
     )]
     Unknown(String, String),
+    #[error(
+        "the promotion may have begun; see `strandline link status {0}` before you start any client: {1}"
+    )]
+    Unconfirmed(String, String),
+    #[error("nothing is promoted: {INTERRUPTED}")]
+    Interrupted,
     #[error("the mirrors are promoted, but the source has more: see the status above")]
     Incomplete,
     /// Of a request, or of the output.
@@ -113,24 +123,22 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
     if encoded.sum::<usize>() > MAX_QUERY_BYTES {
         return Err(PromoteError::TooManyNames);
     }
+    let mut interrupts = signal(SignalKind::interrupt()).map_err(|error| error.to_string())?;
     let plan = loop {
-        let checking = output.pages.call("POST", "/links/promotion", &parameters);
-        let plan: PromotionPlan = match with_spinner("checking the source", checking).await {
-            Err(error) if error.contains("responded with 404") => {
-                arguments.begin_unchecked().await?
-            }
-            plan => plan?,
+        let checking = arguments.begin(&parameters);
+        let plan = match interruptible(&mut interrupts, "checking the source", checking).await {
+            None if arguments.dry_run => return Err(PromoteError::Interrupted),
+            None => return Err(PromoteError::Unconfirmed(name.clone(), INTERRUPTED.into())),
+            Some(plan) => plan.map_err(|error| arguments.with_lost_response(error))?,
         };
         let may_pass =
             !plan.objections.is_empty() && plan.objections.iter().all(Objection::may_pass);
         if !may_pass || arguments.dry_run || began.elapsed() >= *timeout {
             break plan;
         }
-        with_spinner(
-            "waiting for groups at the source",
-            tokio::time::sleep(CHECK_INTERVAL),
-        )
-        .await;
+        let pause = tokio::time::sleep(CHECK_INTERVAL);
+        let waited = interruptible(&mut interrupts, "waiting for groups at the source", pause);
+        waited.await.ok_or(PromoteError::Interrupted)?;
     };
     if arguments.dry_run || !plan.objections.is_empty() {
         print(&plan, output.json, output::promotion)?;
@@ -163,14 +171,11 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
             tokio::time::sleep(POLL).await;
         }
     };
-    let links = tokio::select! {
-        links = with_spinner("promoting", ending) => links?,
-        Ok(()) = tokio::signal::ctrl_c() => {
-            return Err(PromoteError::Unknown(name.clone(), "this command was interrupted".into()));
-        }
-    };
+    let links = interruptible(&mut interrupts, "promoting", ending).await;
+    let links = links.ok_or_else(|| PromoteError::Unknown(name.clone(), INTERRUPTED.into()))??;
     // The states of the groups may be from the pass that has ended the promotion.
-    let links = output.status(Some(name)).await.unwrap_or(links);
+    let newer = interruptible(&mut interrupts, "promoted", output.status(Some(name))).await;
+    let links = newer.and_then(Result::ok).unwrap_or(links);
     print(&links, output.json, |links| output::links(links))?;
     let is_part =
         !arguments.topic.is_empty() || arguments.topics.is_some() || !plan.groups.is_empty();
@@ -181,7 +186,43 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
     }
 }
 
+/// `None` after Ctrl+C.
+async fn interruptible<T>(
+    interrupts: &mut Signal,
+    message: &'static str,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        done = with_spinner(message, work) => Some(done),
+        Some(()) = interrupts.recv() => None,
+    }
+}
+
 impl Promote {
+    /// Runs the check. The promotion begins unless the plan has objections, or this is a dry run.
+    async fn begin(
+        &self,
+        parameters: &[(&str, Option<&str>)],
+    ) -> Result<PromotionPlan, PromoteError> {
+        let pages = &self.output.pages;
+        match pages.call("POST", "/links/promotion", parameters).await {
+            Err(error) if error.contains("responded with 404") => self.begin_unchecked().await,
+            plan => Ok(plan?),
+        }
+    }
+
+    /// Adds a warning to an error of [`Self::begin`] that leaves the outcome open.
+    fn with_lost_response(&self, error: PromoteError) -> PromoteError {
+        match error {
+            PromoteError::Other(text)
+                if !self.dry_run && LOST_RESPONSES.iter().any(|part| text.contains(part)) =>
+            {
+                PromoteError::Unconfirmed(self.name.clone(), text)
+            }
+            error => error,
+        }
+    }
+
     /// On a broker of release 0.1.3, which has no check, and promotes one topic or all.
     async fn begin_unchecked(&self) -> Result<PromotionPlan, PromoteError> {
         if self.topic.len() > 1
@@ -235,6 +276,13 @@ fn stage(links: &[LinkStatus], plan: &PromotionPlan) -> Stage {
     }
     let pending = mirrors.filter(|one| plan.topics.contains(&one.topic) && one.state != "promoted");
     if let Some(stopped) = pending.clone().find(|mirror| mirror.state != "promoting") {
+        // A cancellation leaves its reason in the mirror. The new copy of a deleted topic has none.
+        if stopped.state == "active" && stopped.cancellation.is_none() {
+            return Stage::Cancelled(format!(
+                "{} is no longer being promoted, probably because it was deleted and is being copied again; see `strandline link status`",
+                stopped.topic
+            ));
+        }
         let reason = stopped.cancellation.as_ref().or(stopped.problem.as_ref());
         let reason = reason.map_or("the promotion was cancelled", String::as_str);
         return Stage::Cancelled(format!("{} is {}: {reason}", stopped.topic, stopped.state));
