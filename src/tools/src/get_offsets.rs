@@ -4,12 +4,20 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::sync::Arc;
 
+use strandline_wire::ErrorCode;
 use strandline_wire::special_timestamp::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST, LATEST_TIERED, MAX_TIMESTAMP,
 };
 
 use crate::command::{Connect, Failure, Outcome, parse, told};
 use crate::include_list::IncludeList;
+
+/// The errors of a new leader until it has opened its log and knows its high watermark (KIP-207).
+const NEW_LEADER_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::NotLeaderOrFollower,
+    ErrorCode::LeaderNotAvailable,
+    ErrorCode::OffsetNotAvailable,
+];
 
 #[derive(clap::Parser)]
 pub(crate) struct Options {
@@ -158,7 +166,7 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     // The metadata name a new leader before it has opened its log. Kafka's tool retries too.
     let attempt = || async {
         match strandline_client::list_offsets(&cluster, &wanted, timestamp).await {
-            Err(error) if error.code() == Some(strandline_wire::ErrorCode::NotLeaderOrFollower) => {
+            Err(error) if error.code().is_some_and(|c| NEW_LEADER_ERRORS.contains(&c)) => {
                 Err(error)
             }
             other => Ok(other),
