@@ -1,8 +1,11 @@
 //! Saved connections and the variables, in the shell of an operator.
 
 mod file;
+mod get_offsets;
 mod migration;
 mod msk_iam;
+mod promote;
+mod proxy;
 mod secured;
 mod targets;
 mod waiting;
@@ -76,6 +79,11 @@ struct FakeBroker {
 impl FakeBroker {
     /// `respond` gets the number of earlier requests, and returns the status and the body.
     fn start(respond: impl Fn(usize) -> (u16, String) + Send + 'static) -> Self {
+        Self::serve(move |number, _| respond(number))
+    }
+
+    /// As [`Self::start`], but `respond` also gets the head of the request.
+    fn serve(respond: impl Fn(usize, &str) -> (u16, String) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let heads = Arc::new(Mutex::new(Vec::new()));
@@ -85,8 +93,9 @@ impl FakeBroker {
                 let mut stream = stream.unwrap();
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
                 let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-                recorded.lock().push(head.join("\n"));
-                let (status, body) = respond(number);
+                let head = head.join("\n");
+                recorded.lock().push(head.clone());
+                let (status, body) = respond(number, &head);
                 let length = body.len();
                 let _ = write!(
                     stream,

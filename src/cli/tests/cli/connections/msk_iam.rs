@@ -1,13 +1,16 @@
 //! IAM authentication at a mock of MSK: a proxy that handles SASL in front of a plain broker.
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+mod link;
+
+use std::io;
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use strandline_tests::BrokerProcess;
 use strandline_types::sync::Mutex;
 
+use super::proxy::{Upstream, listen, read_frame, write_frame};
 use super::{FakeBroker, Shell};
 use crate::node::BINARY;
 
@@ -34,16 +37,9 @@ impl MockMsk {
         let (broker, [plain, _]) =
             BrokerProcess::dev(BINARY, &shell.0.path().join("dev"), &["--topic=t:1"]);
         let plain: SocketAddr = plain.parse().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
         let tokens = Arc::new(Mutex::new(Vec::new()));
         let seen = tokens.clone();
-        std::thread::spawn(move || {
-            for client in listener.incoming() {
-                let seen = seen.clone();
-                std::thread::spawn(move || serve(client?, plain, &seen));
-            }
-        });
+        let address = listen(move |client| serve(client, plain, &seen));
         Self {
             shell,
             address,
@@ -75,20 +71,6 @@ impl MockMsk {
     }
 }
 
-fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let mut size = [0; 4];
-    stream.read_exact(&mut size)?;
-    let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-    stream.read_exact(&mut frame)?;
-    Ok(frame)
-}
-
-fn write_frame(stream: &mut TcpStream, parts: &[&[u8]]) -> io::Result<()> {
-    let frame = parts.concat();
-    let size = u32::try_from(frame.len()).unwrap().to_be_bytes();
-    stream.write_all(&[&size, &frame[..]].concat())
-}
-
 fn serve(mut client: TcpStream, plain: SocketAddr, tokens: &Mutex<Vec<String>>) -> io::Result<()> {
     let handshake = read_frame(&mut client)?;
     assert!(handshake.ends_with(b"OAUTHBEARER"));
@@ -107,24 +89,13 @@ fn serve(mut client: TcpStream, plain: SocketAddr, tokens: &Mutex<Vec<String>>) 
         &[&request[4..8], &success, &SESSION_MS.to_be_bytes()],
     )?;
     let expiry = Instant::now() + Duration::from_millis(SESSION_MS);
-    let node = |port: u16| [&b"127.0.0.1\0\0"[..], &port.to_be_bytes()].concat();
-    let advertised = node(plain.port());
-    let own = node(client.local_addr()?.port());
-    let mut broker = TcpStream::connect(plain)?;
+    let mut broker = Upstream::connect(plain, &client)?;
     loop {
         let request = read_frame(&mut client)?;
         if Instant::now() > expiry {
             return client.shutdown(Shutdown::Both);
         }
-        write_frame(&mut broker, &[&request])?;
-        let mut response = read_frame(&mut broker)?;
-        while let Some(at) = response
-            .windows(own.len())
-            .position(|bytes| bytes == advertised)
-        {
-            response[at..at + own.len()].copy_from_slice(&own);
-        }
-        write_frame(&mut client, &[&response])?;
+        write_frame(&mut client, &[&broker.call(&request)?])?;
     }
 }
 
