@@ -303,9 +303,42 @@ impl Node {
         Ok(())
     }
 
-    /// On the leader: finishes removals that an earlier leader began. Removed members lose their
-    /// vote.
-    pub async fn finish_voter_removals(self: Arc<Self>) {
+    /// The step that an interrupted change of the members has left out, if any.
+    fn missing_step(&self) -> Option<ChangeMembers<NodeId, Member>> {
+        let membership = self.raft.metrics().borrow().membership_config.clone();
+        let membership = membership.membership();
+        // openraft never leaves a joint membership by itself, and needs a majority of both sets.
+        if membership.get_joint_config().len() > 1 {
+            return Some(ChangeMembers::AddVoterIds(BTreeSet::new()));
+        }
+        let (present, absent): (Vec<_>, Vec<_>) = membership
+            .nodes()
+            .partition(|(id, _)| **id == self.id || self.peers.connection_to(**id).is_some());
+        let taken: BTreeSet<_> = present.iter().map(|(_, member)| member.node_id).collect();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let replaced = absent
+            .into_iter()
+            .filter(|(id, member)| !voters.contains(id) && taken.contains(&member.node_id));
+        let replaced: BTreeSet<NodeId> = replaced.map(|(id, _)| *id).collect();
+        (!replaced.is_empty()).then_some(ChangeMembers::RemoveNodes(replaced))
+    }
+
+    async fn take_missing_step(&self) -> Result<(), MembershipError> {
+        // A change that holds the lock is not interrupted.
+        let Ok(_guard) = self.membership_lock.try_lock() else {
+            return Ok(());
+        };
+        if let Some(step) = self.missing_step().filter(|_| self.leads_with_majority()) {
+            tracing::info!(?step, "an interrupted change of the members continues");
+            // A running member would never learn of its removal, so a former voter first observes.
+            self.raft.change_membership(step, true).await?;
+        }
+        Ok(())
+    }
+
+    /// On the leader: finishes the changes that an election or a closed connection has interrupted.
+    /// Removed members lose their vote.
+    pub async fn finish_changes(self: Arc<Self>) {
         let mut images = self.image.clone();
         loop {
             let state = self.raft.metrics().borrow().clone();
@@ -318,11 +351,13 @@ impl Node {
                         .is_some_and(|m| committed_votes.get(&BrokerId(m.node_id)) == Some(&false))
                 };
                 let unwanted: BTreeSet<NodeId> = membership.voter_ids().filter(unwanted).collect();
-                if !unwanted.is_empty()
-                    && unwanted.len() < membership.voter_ids().count()
-                    && let Err(reason) = self.remove_voters(unwanted).await
-                {
-                    tracing::debug!(%reason, "voters are not removed yet");
+                let changed = if (1..membership.voter_ids().count()).contains(&unwanted.len()) {
+                    self.remove_voters(unwanted).await
+                } else {
+                    self.take_missing_step().await
+                };
+                if let Err(reason) = changed {
+                    tracing::debug!(%reason, "a change of the members is not finished yet");
                 }
             }
             tokio::select! {

@@ -352,7 +352,7 @@ async fn a_leader_whose_metadata_log_hangs_notices_the_loss_of_the_other_voters(
                 (!leader.reports_leader() && !broker.reports_leader()).then_some(())
             })
             .await;
-            assert!(!leader.is_active_controller());
+            assert!(!leader.is_active_controller() && !leader.has_active_leader());
             drop((hang, paused));
         };
         // The creation only makes the leader write, and may time out.

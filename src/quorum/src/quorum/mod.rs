@@ -380,9 +380,9 @@ impl Quorum {
     /// leader from before a restart, and one that has lost its majority.
     pub fn has_active_leader(&self) -> bool {
         let limit = LEADER_SILENCE.saturating_add(self.commit_latency());
-        self.node
-            .leader_silence()
-            .is_some_and(|silence| silence < limit)
+        let silence = self.node.leader_silence();
+        // A leader whose log hangs still shows the majority that it had before.
+        silence.is_some_and(|silence| silence < limit) && !self.node.has_leader_lost_majority()
     }
 
     #[cfg(test)]

@@ -166,7 +166,7 @@ async fn start(
     spawn(node.clone().run_read_indexes());
     spawn(node.clone().join());
     spawn(node.clone().connect_to_controllers());
-    spawn(node.clone().finish_voter_removals());
+    spawn(node.clone().finish_changes());
     spawn(node.clone().end_with_raft());
     spawn(node.clone().run_heartbeats());
     Ok(node)

@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn open_broker(cluster: &Cluster, directory: &Path) -> Quorum {
+pub(super) async fn open_broker(cluster: &Cluster, directory: &Path) -> Quorum {
     let options = QuorumOptions {
         founds: false,
         listener: None,

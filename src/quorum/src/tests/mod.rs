@@ -1,6 +1,7 @@
 //! Quorums of one and of three members, in this process and on loopback.
 
 mod brokers;
+mod interrupted_changes;
 mod large_entries;
 mod leader_reports;
 
