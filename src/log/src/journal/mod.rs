@@ -27,6 +27,7 @@ mod linked_tests;
 mod loss;
 mod moved;
 mod name;
+mod removed;
 mod replay;
 #[cfg(test)]
 mod replay_tests;
@@ -60,6 +61,7 @@ use name::{NAME_ENTRY_BYTES, SegmentName};
 use settling::Settling;
 
 pub use moved::check_moved_partitions;
+pub(crate) use removed::RemovedSegments;
 pub(crate) use replay::replay;
 
 /// The two files, which take turns.

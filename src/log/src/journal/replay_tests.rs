@@ -291,6 +291,22 @@ fn in_a_copy_no_truncated_batch_comes_back() {
 }
 
 #[test]
+fn in_a_copy_a_log_that_has_begun_again_gets_no_batch_of_a_removed_segment() {
+    for retained_from in [0, BATCHES] {
+        let mut crashed = Crashed::named();
+        crashed.logs[0].advance_high_watermark(BATCHES);
+        crashed.logs[0].retain_from(retained_from).unwrap();
+        crashed.logs[0].truncate(0).unwrap();
+        // The new segment ends where the ranges of the old one begin.
+        crashed.write(0, 99);
+        let copy = crashed.copy();
+        LogDir::open(copy.path(), 1, None, 0).unwrap();
+        assert_eq!(records(copy.path())[0].len() as u64, batch_bytes(1));
+        assert_eq!(records(copy.path()), records(crashed.path()));
+    }
+}
+
+#[test]
 fn a_copy_with_a_journal_without_names_opens_whole_or_is_refused_untouched() {
     let crashed = Crashed::unnamed();
     let whole = crashed.copy();

@@ -52,6 +52,8 @@ impl PartitionLog {
         self.unflushed
             .make_contiguous()
             .sort_by_key(|segment| segment.base_offset);
+        let old = self.segments.get(place.clone()).unwrap_or_default();
+        self.removed.note(old, end_offset);
         let (before, behind) = (
             self.segments.iter().take(place.start),
             self.segments.iter().skip(place.end),

@@ -24,6 +24,7 @@ use crate::epoch_checkpoint::EpochCheckpoint;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::first_segment::FirstSegmentMarker;
+use crate::journal::RemovedSegments;
 use crate::producer_state::{ProducerState, Verifications};
 use crate::retention::SegmentAge;
 use crate::segment::{SealedSegment, Segment};
@@ -62,6 +63,7 @@ pub struct PartitionLog {
     active_since: Option<(Offset, MonotonicMs)>,
     /// How often records were taken away at the end.
     cuts: u64,
+    removed: RemovedSegments,
     checksums: TransactionChecksums,
     /// See [`PartitionLog::forget_sequences_below`].
     first_own_offset: Offset,

@@ -12,6 +12,7 @@ use crate::epoch_checkpoint::{EpochCheckpoint, read_leader_epochs};
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::first_segment::FirstSegmentMarker;
+use crate::journal::RemovedSegments;
 use crate::log_start::read_log_start;
 use crate::producer_state::Verifications;
 use crate::recovery::{Lineage, NOTHING_MAY_BE_CUT, Origin, Recovered, RecoveryInput, recover};
@@ -148,6 +149,7 @@ impl PartitionLog {
             active_first_timestamp_ms: active_first.map(|h| h.max_timestamp),
             active_since: None,
             cuts: 0,
+            removed: RemovedSegments::default(),
             first_own_offset: 0,
             checksums,
         };

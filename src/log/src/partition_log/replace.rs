@@ -13,6 +13,7 @@ use crate::checkpoint::sync_directory;
 use crate::epoch_checkpoint::write_leader_epochs;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
+use crate::journal::{forget_segment, is_journaled};
 use crate::log_start::write_log_start;
 use crate::producer_state::{EXPIRED_MARKER, ProducerState, load_snapshot};
 use crate::recovery::Origin;
@@ -39,7 +40,12 @@ impl PartitionLog {
         self.cuts += 1;
         // The newest first: a crash leaves a log that is merely shorter.
         let mut segments = self.segments.iter().rev();
-        segments.try_for_each(|segment| segment.remove_files())
+        segments.try_for_each(|segment| segment.remove_files())?;
+        if self.segments.iter().any(|segment| is_journaled(segment)) {
+            sync_directory(&self.directory).map_err(LogError::io(&self.directory))?;
+        }
+        let mut segments = self.segments.iter();
+        segments.try_for_each(|segment| forget_segment(segment))
     }
 
     /// Makes the only segment. The snapshot comes first: without it, a start would not know the open transactions.

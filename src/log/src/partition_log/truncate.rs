@@ -27,6 +27,7 @@ impl PartitionLog {
         if offset >= self.log_end_offset {
             return Ok(false);
         }
+        self.removed.withdraw_from(offset, &self.directory)?;
         if offset <= self.segments[0].base_offset {
             if offset < self.log_start_offset {
                 write_log_start(&self.directory, offset)?;
@@ -204,6 +205,8 @@ impl PartitionLog {
         self.ensure_snapshot(goes)?;
         self.mark_first_segment(goes)?;
         let gone: Vec<_> = self.segments.drain(..goes).collect();
+        let end_offset = self.local_log_start_offset();
+        self.removed.note(&gone, end_offset);
         self.unflushed
             .retain(|s| !gone.iter().any(|g| Arc::ptr_eq(g, s)));
         self.shared_segments = Arc::new(self.segments.clone());
