@@ -136,7 +136,6 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     };
     let metadata = cluster.metadata(None).await.map_err(failed)?;
     let mut wanted: BTreeSet<(Arc<str>, i32)> = BTreeSet::new();
-    let mut leaderless = Vec::new();
     for topic in &metadata.topics {
         let name = topic.name.as_ref().map_or("", |n| n.as_str());
         if options.exclude_internal_topics && topic.is_internal {
@@ -146,9 +145,6 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
             let index = p.partition_index;
             let meant = |f: &Filter| f.topics.includes(name) && (f.from..f.end).contains(&index);
             if filters.iter().any(meant) {
-                if p.leader_id.0 < 0 {
-                    leaderless.push(format!("{name}-{index}"));
-                }
                 wanted.insert((name.into(), index));
             }
         }
@@ -157,11 +153,6 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         return Err(Failure::stderr(
             "Error occurred: Could not match any topic-partitions with the specified filters",
         ));
-    }
-    for partition in leaderless {
-        eprintln!(
-            "Skip getting offsets for topic-partition {partition} since it has no leader right now."
-        );
     }
     // The metadata name a new leader before it has opened its log. Kafka's tool retries too.
     let attempt = || async {
@@ -175,9 +166,12 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     let found = cluster.retrying(attempt).await.flatten();
     let found = found.map_err(failed)?;
     for (topic, partition) in wanted {
-        let offset = found.get(&(topic.clone(), partition)).map(|(o, _)| *o);
-        if let Some(offset) = offset.filter(|o| *o >= 0) {
-            println!("{topic}:{partition}:{offset}");
+        match found.get(&(topic.clone(), partition)) {
+            Some((offset @ 0.., _)) => println!("{topic}:{partition}:{offset}"),
+            Some(_) => {}
+            None => eprintln!(
+                "Skip getting offsets for topic-partition {topic}-{partition} since it has no leader right now."
+            ),
         }
     }
     Ok(())
