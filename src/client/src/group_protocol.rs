@@ -62,7 +62,9 @@ pub(crate) fn encode_assignment(topics: BTreeMap<String, Vec<i32>>) -> Bytes {
 /// Topic and partition of everything in a `ConsumerProtocolAssignment`; `None` where it is none.
 pub fn decode_assignment(bytes: &Bytes) -> Option<Vec<(String, i32)>> {
     let topics = decode_assigned_topics(bytes)?.into_iter();
+    // Each partition gets a copy of its topic's name, and the group's leader chooses the names.
     let all = topics
+        .filter(|(topic, _)| strandline_types::validate_topic_name(topic).is_ok())
         .flat_map(|(topic, partitions)| partitions.into_iter().map(move |p| (topic.clone(), p)));
     Some(all.collect())
 }
@@ -89,6 +91,8 @@ mod tests {
             decode_subscription(&encode_subscription(&["t".into()])),
             ["t"]
         );
+        let long = encode_assignment([("t".repeat(250), vec![0])].into());
+        assert_eq!(decode_assignment(&long), Some(Vec::new()));
         let impossible = Bytes::from_static(b"\0\x01\x7f\xff\xff\xff");
         assert_eq!(decode_assignment(&impossible), None);
         assert!(decode_subscription(&impossible).is_empty());

@@ -33,6 +33,8 @@ const ACTIVE: &str = "followed: it has members at the source, or still commits t
 /// A consumer that assigns its partitions itself is no member. Five seconds are the default between its commits.
 const QUIET: Duration = Duration::from_secs(5);
 const BEHIND: &str = "behind the source until the mirror has caught up";
+/// The start of the state of a group whose offsets this pass has failed to copy.
+pub(crate) const NOT_COPIED: &str = "not copied";
 const MOVED: &str = "moved";
 pub(crate) const RETURNED: &str = "moved, with lower offsets than at the source";
 const STRANDED: &str = "stranded: it is active at the source, whose topics get no more records";
@@ -141,7 +143,7 @@ impl GroupCopier {
                         report.problems.push(line.clone());
                     }
                     obstacle = obstacle.or(Some(line));
-                    (format!("not copied: {problem}"), false)
+                    (format!("{NOT_COPIED}: {problem}"), false)
                 }
             };
             if state == LOST {

@@ -11,9 +11,9 @@ use strandline_client::ClientError;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::{GroupMove, Link, Mirror};
 
-use crate::commits::{AHEAD, LATE, LOST, RESET};
+use crate::commits::{AHEAD, HAS_MEMBERS, LATE, LOST, RESET};
 use crate::durability::replicas_of;
-use crate::groups::RETURNED;
+use crate::groups::{NOT_COPIED, RETURNED};
 use crate::report::shortened_line;
 use crate::selection::Selection;
 use crate::source::{SourceMetadata, describe};
@@ -140,7 +140,8 @@ impl Readiness<'_> {
             });
         }
         let mirrors = mirrors(self.image, &self.link.name);
-        if !mirrors.is_empty() && mirrors.iter().all(|(mirror, _)| !mirror.is_read_only()) {
+        let is_over = !mirrors.is_empty() && mirrors.iter().all(|(one, _)| !one.is_read_only());
+        if is_over && scope.is_none_or(|scope| scope.groups.is_empty()) {
             return objections;
         }
         match groups {
@@ -156,6 +157,40 @@ impl Readiness<'_> {
         }
         objections.extend(of_hidden(hidden, scope));
         objections
+    }
+
+    /// The groups of the promotion whose offsets the last pass has not compared with this cluster's.
+    pub fn uncompared<'g>(
+        &self,
+        groups: impl Iterator<Item = (&'g String, &'g SourceGroup)>,
+        scope: Option<&Scope>,
+    ) -> Vec<Objection> {
+        let mut objections = Vec::new();
+        for (name, group) in groups {
+            let is_named = scope.is_some_and(|scope| scope.groups.contains(name));
+            let matters = |topic: &str| {
+                self.switches(topic, scope)
+                    || is_named
+                        && self
+                            .mirror(topic)
+                            .is_some_and(|one| one.is_read_only() || !one.end_offsets.is_empty())
+            };
+            let mut offsets = group.offsets.iter().flatten();
+            let state = self.status(name).map_or(NOT_COPIED, |one| &one.state);
+            if state.starts_with(NOT_COPIED)
+                && state != HAS_MEMBERS
+                && offsets.any(|(partition, ..)| matters(&partition.topic))
+            {
+                let message = format!("the offsets of group {name} were not compared ({state})");
+                objections.push(Objection::new("unchecked", name, message));
+            }
+        }
+        objections
+    }
+
+    fn switches(&self, topic: &str, scope: Option<&Scope>) -> bool {
+        self.mirror(topic).is_some_and(Mirror::is_read_only)
+            && scope.is_none_or(|scope| scope.topics.contains(topic))
     }
 
     /// Of all matching topics of the source, and of all mirrors.
@@ -216,10 +251,7 @@ impl Readiness<'_> {
             return vec![Objection::new("unchecked", name, message)];
         }
         let is_named = scope.is_some_and(|scope| scope.groups.contains(name));
-        let switches = |topic: &&str| {
-            self.mirror(topic).is_some_and(Mirror::is_read_only)
-                && scope.is_none_or(|scope| scope.topics.contains(*topic))
-        };
+        let switches = |topic: &&str| self.switches(topic, scope);
         let switching = group.topics().into_iter().find(switches);
         let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
         let mut objections = Vec::new();
@@ -244,7 +276,7 @@ impl Readiness<'_> {
         objections
     }
 
-    fn status(&self, group: &str) -> Option<&GroupStatus> {
+    pub fn status(&self, group: &str) -> Option<&GroupStatus> {
         let found = self
             .states
             .binary_search_by(|one| one.group.as_str().cmp(group));

@@ -90,6 +90,9 @@ pub struct SyncReport {
     /// The pass began after the request. Release 0.1.3 does not wait for one.
     #[cbor(n(7), default)]
     pub(crate) is_fresh: bool,
+    /// The report is too small for all groups.
+    #[cbor(n(8), default)]
+    pub(crate) omits_exact_groups: bool,
 }
 
 /// The source decides how long its errors and names are.
@@ -141,9 +144,23 @@ impl SyncReport {
         }
         self.promotion_obstacle = self.promotion_obstacle.map(shortened_line);
         let problems = keep(&mut self.problems, MAX_PROBLEM_BYTES, String::len);
-        let groups = keep(&mut self.groups, MAX_GROUP_BYTES, |one| {
-            one.group.len() + one.state.len()
-        });
+        let group_bytes = |one: &GroupStatus| one.group.len() + one.state.len();
+        // A promotion needs the state of every other group.
+        let (mut exact, mut others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.groups)
+            .into_iter()
+            .partition(|one| one.state == EXACT);
+        let unchecked = keep(&mut others, MAX_GROUP_BYTES, group_bytes);
+        let used = others.iter().map(group_bytes).sum::<usize>() + size_of_val(others.as_slice());
+        let room = MAX_GROUP_BYTES.saturating_sub(used);
+        let groups = unchecked + keep(&mut exact, room, group_bytes);
+        self.groups = [exact, others].concat();
+        self.groups.sort_by(|a, b| a.group.cmp(&b.group));
+        self.omits_exact_groups = groups > 0;
+        if unchecked > 0 {
+            let reason =
+                "the link has too many groups; leave some out with `link alter --exclude-groups`";
+            self.objections.insert(0, Objection::unchecked(reason));
+        }
         let objections = keep(&mut self.objections, MAX_GROUP_BYTES, |one| {
             one.name.len() + one.message.len()
         });
@@ -239,6 +256,7 @@ mod tests {
         }
         .shortened();
         assert_eq!(report.groups.len(), 3);
+        assert_eq!(report.objections[0].name, "unchecked");
         assert_eq!(
             report.problems[2..],
             [
@@ -246,6 +264,25 @@ mod tests {
                 "2 more group(s) are not shown"
             ]
         );
+    }
+
+    #[test]
+    fn a_report_leaves_out_exact_groups_first() {
+        let group = |(name, state): (&str, &str)| GroupStatus {
+            group: name.repeat(1 << 20),
+            state: state.into(),
+            is_active: false,
+        };
+        let states = [EXACT, EXACT, EXACT, EXACT, "late"];
+        let names = ["a", "b", "c", "d", "e"].into_iter();
+        let report = SyncReport {
+            groups: names.zip(states).map(group).collect(),
+            ..SyncReport::default()
+        }
+        .shortened();
+        let kept: Vec<_> = report.groups.iter().map(|one| &one.group[..1]).collect();
+        assert_eq!(kept, ["a", "b", "e"]);
+        assert!(report.omits_exact_groups && report.objections.is_empty());
     }
 
     #[test]

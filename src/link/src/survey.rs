@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use kafka_protocol::messages as m;
-use strandline_client::{ClientError, check, committed, decode_assignment};
+use strandline_client::{ClientError, check, committed, decode_assigned_topics};
 use strandline_types::acl::AclOperation;
 use strandline_types::{Offset, TopicPartition};
 use strandline_wire::share::{
@@ -155,8 +155,11 @@ impl Source {
                 .iter()
                 .filter(|_| &*classic.protocol_type == "consumer");
             let assigned =
-                members.filter_map(|member| decode_assignment(&member.member_assignment));
-            return Ok(assigned.flatten().map(|(topic, _)| topic).collect());
+                members.filter_map(|member| decode_assigned_topics(&member.member_assignment));
+            let assigned = assigned
+                .flatten()
+                .filter(|(_, numbers)| !numbers.is_empty());
+            return Ok(assigned.map(|(topic, _)| topic).collect());
         }
         let request = m::ConsumerGroupDescribeRequest::default().with_group_ids(ids);
         let code = |all: &m::ConsumerGroupDescribeResponse| {

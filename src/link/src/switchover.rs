@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
-use strandline_metadata::link::{LinkAction, LinkCommand, Mirror, MirrorState};
+use strandline_metadata::link::{GroupMove, LinkAction, LinkCommand, Mirror, MirrorState};
 
 use crate::readiness::{Objection, Readiness, Scope};
 use crate::selection::{Selection, compile};
@@ -124,6 +124,10 @@ impl Links {
             self.fresh_report(name)
         );
         let hidden = hidden.map_err(|error| LinkError::Source(describe(error)))?;
+        if let Some(error) = groups.as_ref().err().filter(|_| group_pattern.is_some()) {
+            let reason = format!("the groups cannot be listed: {}", describe(error));
+            return Err(LinkError::Source(reason));
+        }
         let (image, link) = (self.image(), self.link(name)?);
         if let Some((scope, groups)) = scope.as_mut().zip(groups.as_ref().ok()) {
             if let Some(pattern) = group_pattern {
@@ -131,13 +135,20 @@ impl Links {
                 let matching = groups
                     .iter()
                     .filter(|(id, group)| pattern.is_match(id) && reads_link(group));
-                let matching: Vec<_> = matching.map(|(id, _)| id.clone()).collect();
+                let mut matching: Vec<_> = matching.map(|(id, _)| id.clone()).collect();
                 if matching.is_empty() {
                     return Err(LinkError::Invalid(format!(
                         "no group that reads a mirror of link {name} matches the pattern"
                     )));
                 }
+                // The source keeps the offsets of a moved group, which must not replace newer ones.
+                matching.retain(|id| link.move_of(id) != Some(GroupMove::Promoted));
                 scope.groups.extend(matching);
+                if scope.groups.is_empty() && scope.topics.is_empty() {
+                    return Err(LinkError::Invalid(
+                        "every group that matches the pattern has moved already; --group copies the offsets of one again".into(),
+                    ));
+                }
             }
             check_groups(&image, name, scope, groups)?;
         }
@@ -152,10 +163,22 @@ impl Links {
         };
         let mut found = readiness.objections(&groups, hidden, scope.as_ref());
         // Release 0.1.3 never has a fresh report, and knows no state that is an objection.
-        if !report.is_fresh && self.has_level_5() {
-            found.push(Objection::unchecked(
-                "the offsets of the groups were not compared in time",
-            ));
+        if self.has_level_5() {
+            // A pass that is old, or has failed, objects to the whole link.
+            let doubt = report.objections.iter().find(|one| one.name == "unchecked");
+            match (doubt, &groups) {
+                (Some(doubt), _) => found.push(Objection::unchecked(&format!(
+                    "the offsets of the groups were not compared: {}",
+                    doubt.message
+                ))),
+                (None, Ok(groups)) => {
+                    let is_listed =
+                        |name: &str| !report.omits_exact_groups || readiness.status(name).is_some();
+                    let listed = groups.iter().filter(|(name, _)| is_listed(name));
+                    found.extend(readiness.uncompared(listed, scope.as_ref()));
+                }
+                (None, Err(_)) => {}
+            }
         }
         let (accepted, objections): (Vec<_>, Vec<_>) = found
             .into_iter()

@@ -45,6 +45,8 @@ async fn a_service_moves_with_its_output_reads_on_in_a_mirror_and_moves_again_af
         "stale:g",
     )
     .await;
+    let again = "POST /links/promotion?name=old&group_pattern=g.*";
+    rejects(&target, again, "has moved already").await;
     post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
     shows(&http, "/promoted_groups", "g").await;
     is_at(&target, "a", 105).await;
@@ -96,6 +98,43 @@ async fn a_group_that_reads_a_promoted_topic_at_the_source_is_late_until_it_is_p
     post(&target, "/links/promotion?name=old&group_pattern=.*").await;
     shows(&http, "/groups/0/state", "moved").await;
     is_at(&target, "b", 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_still_checked_when_every_topic_is_promoted() {
+    let (_source, target) = linked().await;
+    act(&target, "promote").await;
+    shows(&target.http_address(), "/mirrors/1/state", "promoted").await;
+    commit(&target, "a", 95).await;
+    let plan = post(&target, "/links/promotion?name=old&groups=[%22g%22]").await;
+    assert_eq!(plan["objections"][0]["name"], "ahead:g", "{plan}");
+    is_at(&target, "a", 95).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_whose_coordinator_is_down_in_this_cluster_is_unchecked() {
+    let source = start_source(&[]).await;
+    filled(&source, "a", &[], 100).await;
+    commit(&source, "a", 80).await;
+    let properties = [
+        (SERVERS, &*source.address()),
+        ("offsets.topic.num.partitions", "1"),
+        ("offsets.topic.replication.factor", "1"),
+    ];
+    let mut target = strandline_tests::TestCluster::start_apart(2, &properties).await;
+    let create = format!("POST {CREATE}&replication_factor=2");
+    request(&target.http_address(1), &create, "").await;
+    shows(&target.http_address(1), "/groups/0/state", "exact").await;
+    let offsets = target.partition("__consumer_offsets", 0).await.unwrap();
+    target.stop(offsets.leader).await;
+    let http = target.http_address(3 - offsets.leader);
+    shows(&http, "/groups/0/state", "not copied").await;
+    let (_, plan) = request(&http, "POST /links/promotion?name=old", "").await;
+    let mut names = plan["objections"].as_array().unwrap().iter();
+    assert!(
+        names.any(|one| one["name"] == "unchecked:g" || one["name"] == "unchecked"),
+        "{plan}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,7 +18,12 @@ const MAX_QUERY_BYTES: usize = 60 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const INTERRUPTED: &str = "this command was interrupted";
 /// Parts of the errors after which the broker may have executed a request.
-const LOST_RESPONSES: [&str; 2] = ["no HTTP response", "no response within"];
+const LOST_RESPONSES: [&str; 4] = [
+    "no HTTP response",
+    "no response within",
+    "responded with 503",
+    "HTTP status 503",
+];
 
 #[derive(clap::Args)]
 #[doc(hidden)]
@@ -233,6 +238,7 @@ impl Promote {
         {
             return Err(PromoteError::OldBroker);
         }
+        eprintln!("warning: this broker is older than release 0.1.4, so no readiness check runs");
         let only = self.topic.first();
         let selection = Selection {
             name: self.name.clone(),
@@ -276,10 +282,10 @@ fn stage(links: &[LinkStatus], plan: &PromotionPlan) -> Stage {
     }
     let pending = mirrors.filter(|one| plan.topics.contains(&one.topic) && one.state != "promoted");
     if let Some(stopped) = pending.clone().find(|mirror| mirror.state != "promoting") {
-        // A cancellation leaves its reason in the mirror. The new copy of a deleted topic has none.
+        // Every other cancellation leaves its reason in the mirror.
         if stopped.state == "active" && stopped.cancellation.is_none() {
             return Stage::Cancelled(format!(
-                "{} is no longer being promoted, probably because it was deleted and is being copied again; see `strandline link status`",
+                "{} is no longer being promoted: `link resume` has cancelled the promotion, or the topic was deleted and is being copied again; see `strandline link status`",
                 stopped.topic
             ));
         }

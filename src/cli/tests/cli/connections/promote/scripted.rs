@@ -142,7 +142,10 @@ fn a_deletion_is_named_before_and_after_the_link_has_begun_a_new_copy() {
     new_copy["problem"] = "partition 0: the mirror has no leader".into();
     for (mirrors, message) in [
         (vec![], "t was deleted during its promotion"),
-        (vec![new_copy], "it was deleted and is being copied again"),
+        (
+            vec![new_copy],
+            "the topic was deleted and is being copied again",
+        ),
     ] {
         let broker = checking_broker(&json!([]), status(&mirrors));
         promote(&broker, "").fails_with(message);
@@ -207,4 +210,17 @@ fn a_lost_response_to_the_check_leaves_the_outcome_open_except_in_a_dry_run() {
         assert!(output.contains("no HTTP response"), "{output}");
         assert_eq!(output.contains(SEE_STATUS), may_have_begun, "{output}");
     }
+}
+
+#[test]
+fn a_commit_with_an_unknown_result_leaves_the_outcome_open() {
+    let broker = FakeBroker::serve(|_, head| {
+        if head.starts_with(CHECK) {
+            let body = json!({"reason": "metadata quorum: no leader"});
+            (503, body.to_string())
+        } else {
+            (200, status(&[mirror("t", "active")]))
+        }
+    });
+    promote(&broker, "").fails_with(SEE_STATUS);
 }
