@@ -313,12 +313,20 @@ pub async fn offset_for_leader_epoch(
             let found = find_confirmed(call, &topic_key(&topic.topic), asked.partition, &stale)
                 .and_then(|partition| {
                     check_epoch(asked.current_leader_epoch, partition.leader_epoch().0)?;
-                    Ok(partition.view())
+                    Ok(partition)
                 });
             partitions.push(match found {
-                Ok(view) => {
-                    let end = (asked.leader_epoch >= 0).then_some(LeaderEpoch(asked.leader_epoch));
-                    let end = end.and_then(|e| view.epochs.end_offset_for(e, view.log_end_offset));
+                Ok(partition) => {
+                    let view = partition.view();
+                    let epoch =
+                        (asked.leader_epoch >= 0).then_some(LeaderEpoch(asked.leader_epoch));
+                    let end = epoch.and_then(|epoch| {
+                        if request.replica_id.0 < 0 {
+                            partition.consumed_end_for(&view, epoch)
+                        } else {
+                            view.epochs.end_offset_for(epoch, view.log_end_offset)
+                        }
+                    });
                     let (epoch, offset) = end.map_or((-1, -1), |(e, o)| (e.0, o));
                     answer.with_leader_epoch(epoch).with_end_offset(offset)
                 }

@@ -1,12 +1,15 @@
 //! Finds the offset from which a diverged partition of a mirror must be copied again (ADR 82).
 //!
-//! A binary search finds the end of the last batch that both sides have. The result is lower where
+//! A binary search finds the end of the last batch that both sides have. The copy begins lower where
 //! the diverged records may have changed earlier ones:
 //!
-//! | mirror | effect of the diverged records | result |
+//! | mirror | effect of the diverged records | start of the copy |
 //! |---|---|---|
 //! | compacted | The log cleaner of any replica may have removed the values that they replace. | the start of the source |
 //! | tiered | Remote segments note how each transaction has ended. | the start of the transactions that the source has not committed, or that the mirror has aborted |
+//!
+//! Consumers of a compacted mirror keep their offsets if every replica has the diverged records in
+//! its active segment, which is never cleaned. Otherwise they may have missed a value, and go back.
 //!
 //! The mirror keeps the batches that the source has expired, although nothing can prove them equal.
 
@@ -23,7 +26,7 @@ use strandline_client::{Channel, check};
 use strandline_log::decode_transaction_index;
 use strandline_replica::partition::Partition;
 use strandline_replica::peer::PeerRequest;
-use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use strandline_types::{BrokerId, LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
 use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches, verify_crc};
 use strandline_wire::special_timestamp::{EARLIEST, LATEST};
 use strandline_wire::text;
@@ -41,6 +44,8 @@ const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 /// A source with a quota sends empty responses.
 const MAX_EMPTY_FETCHES: usize = 10;
+/// The batches of a compacted source that one step of the search tries, if the mirror lacks them.
+const MAX_REMOVED_BATCHES: usize = 16;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// For the leader of a mirror's partition: its log, and the first batch that ends after an offset.
@@ -55,6 +60,9 @@ pub struct MirrorBatchRequest {
     partition: i32,
     #[n(3)]
     offset: Option<Offset>,
+    /// A follower responds too.
+    #[n(4)]
+    is_for_any_replica: bool,
 }
 
 #[derive(Encode, Decode)]
@@ -73,6 +81,8 @@ pub struct MirrorLog {
     /// The lowest start of the aborted transactions that are open behind the offset.
     #[n(4)]
     first_aborted_offset: Option<Offset>,
+    #[n(5)]
+    active_base_offset: Offset,
 }
 
 #[derive(Default)]
@@ -104,7 +114,8 @@ impl MirrorBatchRequest {
             (one.topic_id, one.topic_partition.partition) == (self.topic_id, self.partition)
         };
         let mut replicas = links.partitions.of_topic(&self.topic).into_iter();
-        let partition = replicas.find(|one| is_wanted(one) && one.is_leader());
+        let partition =
+            replicas.find(|one| is_wanted(one) && (self.is_for_any_replica || one.is_leader()));
         let partition = partition.ok_or_else(|| invalid("the broker does not lead it yet"))?;
         let view = partition.view();
         let offsets = view.log_start_offset..view.log_end_offset;
@@ -121,18 +132,20 @@ impl MirrorBatchRequest {
             is_compacted: partition.is_or_was_compacted(),
             header: header.copied().collect::<Vec<_>>().into(),
             first_aborted_offset: aborted.map(|one| one.start).min(),
+            active_base_offset: view.segments.last().map_or(0, |active| active.base_offset),
         })
     }
 }
 
 impl Links {
-    /// A batch boundary of the mirror, at or below the first offset at which the source still has
+    /// The offsets that must be copied again although their records are equal. They begin at a batch
+    /// boundary of the mirror. They end at or below the first offset at which the source still has
     /// other records, or none. Changes nothing.
-    pub(crate) async fn divergence_offset(
+    pub(crate) async fn divergence(
         &self,
         source: &Source,
         partition: &TopicPartition,
-    ) -> Result<Offset, LinkError> {
+    ) -> Result<Range<Offset>, LinkError> {
         let search = async { Search::open(self, source, partition).await?.run().await };
         let found = tokio::time::timeout(SEARCH_TIMEOUT, search).await;
         found.map_err(|_| LinkError::Source(format!("the comparison of {partition} timed out")))?
@@ -238,7 +251,7 @@ impl<'a> Search<'a> {
         })
     }
 
-    async fn run(mut self) -> Result<Offset, LinkError> {
+    async fn run(mut self) -> Result<Range<Offset>, LinkError> {
         let own = self.mirror_log(None).await?;
         self.rules.is_compacted |= own.is_compacted;
         let end = own.log_end_offset.min(self.source_offsets.end);
@@ -250,15 +263,44 @@ impl<'a> Search<'a> {
         }
         let start = self.source_offsets.start.max(own.log_start_offset).min(end);
         let lowest = self.lowest_offset(start..end, own.log_start_offset).await?;
-        if own.is_compacted || lowest < start {
-            return Ok(lowest);
+        if lowest < start {
+            return Ok(lowest..lowest);
         }
         let mut offset = self.end_of_equal_batches(lowest..end).await?;
         if self.is_tiered && offset > lowest {
             offset = self.stable_offset(lowest..offset).await?;
             offset = self.start_of_aborted(lowest..offset).await?;
         }
-        Ok(offset)
+        Ok(if !own.is_compacted {
+            offset..offset
+        } else if self.may_have_cleaned_from(offset).await {
+            lowest..lowest
+        } else {
+            lowest..offset
+        })
+    }
+
+    /// Whether a record from `offset` on is in a sealed segment. A replica that is down may have one.
+    async fn may_have_cleaned_from(&self, offset: Offset) -> bool {
+        let image = self.links.image();
+        let id = TopicIdPartition {
+            topic_id: self.topic_id,
+            partition: self.name.partition,
+        };
+        let remote = image.remote_state(id);
+        let Some(state) = image.partition(id) else {
+            return true;
+        };
+        let request = MirrorBatchRequest {
+            is_for_any_replica: true,
+            ..self.request(None)
+        };
+        let connections = &self.links.connections;
+        let ask = |replica: &BrokerId| connections.request(*replica, &request, REQUEST_TIMEOUT);
+        let logs = futures::future::join_all(state.replicas.iter().map(ask)).await;
+        let is_unsealed = |log: &MirrorLog| log.active_base_offset <= offset;
+        remote.is_some_and(|remote| remote.highest_remote_offset() >= offset)
+            || !logs.iter().all(|log| log.as_ref().is_ok_and(is_unsealed))
     }
 
     /// The first boundary from which a truncation deletes no batch that the source has only
@@ -291,16 +333,47 @@ impl<'a> Search<'a> {
     /// The start of `offsets` if no batch is equal. As in the copier, an equal batch vouches for
     /// all earlier ones.
     async fn end_of_equal_batches(&self, mut offsets: Range<Offset>) -> Result<Offset, LinkError> {
+        // The steps first double from the end, where compaction has removed the fewest batches.
+        let mut step: Offset = 1;
         while !offsets.is_empty() {
             let middle = offsets.start + (offsets.end - offsets.start) / 2;
-            match self.source_batch(middle..offsets.end).await? {
-                Some(theirs) if self.has_equal(&theirs, middle).await? => {
-                    offsets.start = theirs.end_offset();
-                }
-                _ => offsets.end = middle,
+            let probe = middle.max(offsets.end.saturating_sub(step));
+            step = step.saturating_mul(2);
+            match self.equal_batch(probe..offsets.end).await? {
+                Some(theirs) => offsets.start = theirs.end_offset(),
+                None => offsets.end = probe,
             }
         }
         Ok(offsets.start)
+    }
+
+    /// The source's first batch with one of these offsets that the mirror has not compacted, if the
+    /// mirror has an equal one.
+    async fn equal_batch(
+        &self,
+        mut offsets: Range<Offset>,
+    ) -> Result<Option<BatchHeader>, LinkError> {
+        for _ in 0..MAX_REMOVED_BATCHES {
+            let Some(theirs) = self.source_batch(offsets.clone()).await? else {
+                break;
+            };
+            let from = theirs.base_offset.max(offsets.start);
+            let Some(own) = self.mirror_batch(from).await? else {
+                break;
+            };
+            if self.is_equal(&own, &theirs) {
+                return Ok(Some(theirs));
+            } else if !self.rules.is_compacted {
+                break;
+            } else if is_placeholder(&own) {
+                offsets.start = own.end_offset().max(theirs.end_offset());
+            } else if own.base_offset >= theirs.end_offset() {
+                offsets.start = own.base_offset;
+            } else {
+                break;
+            }
+        }
+        Ok(None)
     }
 
     /// The first offset of the transactions that reach the end of `offsets`, and that the source
@@ -341,22 +414,29 @@ impl<'a> Search<'a> {
     /// Whether the mirror has a batch of the source. Reads no offset below `from`.
     async fn has_equal(&self, theirs: &BatchHeader, from: Offset) -> Result<bool, LinkError> {
         let own = self.mirror_batch(theirs.base_offset.max(from)).await?;
-        Ok(own.is_some_and(|own| {
-            // The copier accepts any cleaned batch with these offsets, which proves too little.
-            let has_proof = own.crc == theirs.crc
-                || own.has_producer_id()
-                || own.max_timestamp == theirs.max_timestamp;
-            has_proof && !is_placeholder(&own) && is_same(&own, theirs, self.rules)
-        }))
+        Ok(own.is_some_and(|own| self.is_equal(&own, theirs)))
     }
 
-    async fn mirror_log(&self, offset: Option<Offset>) -> Result<MirrorLog, LinkError> {
-        let request = MirrorBatchRequest {
+    fn is_equal(&self, own: &BatchHeader, theirs: &BatchHeader) -> bool {
+        // The copier accepts any cleaned batch with these offsets, which proves too little.
+        let has_proof = own.crc == theirs.crc
+            || own.has_producer_id()
+            || own.max_timestamp == theirs.max_timestamp;
+        has_proof && !is_placeholder(own) && is_same(own, theirs, self.rules)
+    }
+
+    fn request(&self, offset: Option<Offset>) -> MirrorBatchRequest {
+        MirrorBatchRequest {
             topic: self.name.topic.to_string(),
             topic_id: self.topic_id,
             partition: self.name.partition,
             offset,
-        };
+            is_for_any_replica: false,
+        }
+    }
+
+    async fn mirror_log(&self, offset: Option<Offset>) -> Result<MirrorLog, LinkError> {
+        let request = self.request(offset);
         let connections = &self.links.connections;
         let response = connections.request(self.leader, &request, REQUEST_TIMEOUT);
         let unreadable = |error| invalid(format!("{} cannot be read: {error}", self.name));

@@ -1,5 +1,7 @@
 //! Repairs the failed partitions of mirrors in place. The topics and their committed offsets stay.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use strandline_metadata::link::{
     FaultKind, LinkCommand, Mirror, MirrorState, PartitionFault, Repair,
@@ -137,11 +139,11 @@ impl Links {
                 "the copy continues, and a key that was deleted meanwhile may keep its old value; `link verify` finds such keys".into(),
             ),
             FaultKind::Diverged => {
-                let offset = self.divergence_offset(source, partition).await?;
+                let Range { start, end } = self.divergence(source, partition).await?;
                 let effect = format!(
-                    "the mirror deletes its records from offset {offset} on, and copies the source's instead; a consumer of the mirror that has read further either reads again from there, or misses the new records below its offset"
+                    "the mirror deletes its records from offset {start} on, and copies the source's instead; a consumer of the mirror that has read beyond offset {end} either reads again from there, or misses the new records below its offset"
                 );
-                (Repair::Truncate(offset), effect)
+                (Repair::Truncate(start, end), effect)
             }
         })
     }

@@ -541,7 +541,7 @@ impl ClusterImage {
                 });
             }
         }
-        self.links.remove_topic(id);
+        self.remove_from_links(id);
         if !self.lost.is_empty() {
             Arc::make_mut(&mut self.lost).retain(|tp, _| tp.topic_id != id);
         }

@@ -150,6 +150,7 @@ impl ClusterImage {
             }
             ClusterRecord::Extension(RecordExtension::ForgetUnsavedTopic(id)) => {
                 Arc::make_mut(&mut self.recovery).unsaved.remove(&id);
+                self.remove_from_links(id);
             }
             ClusterRecord::Extension(RecordExtension::Link(link)) => {
                 self.links.links.insert(link.name.clone(), Arc::new(link));

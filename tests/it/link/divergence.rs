@@ -1,9 +1,14 @@
 //! The repair of a partition whose source was truncated.
 
 use strandline_client::{commit_offsets, committed};
-use strandline_tests::{SharedTier, TestCluster, allow_error};
+use strandline_metadata::controller::Command;
+use strandline_metadata::link::{LinkAction, LinkCommand, Repair};
+use strandline_metadata::{CommandExtension, ControllerCommand};
+use strandline_tests::{PATIENCE, SharedTier, TestCluster, allow_error};
+use strandline_types::TopicIdPartition;
 
 use super::*;
+use crate::recovery::{ON_REQUEST, take_point};
 
 const REPAIR: &str = "POST /links/repair?name=old&topic=t&execute=true";
 const ARCHIVE: &str = "&settings={%22retention.ms%22:%22365d%22}";
@@ -145,25 +150,28 @@ async fn an_archive_keeps_the_records_that_its_source_has_expired() {
     has_values(&target.address(), &written).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_value_that_a_diverged_record_has_replaced_is_copied_again() {
+async fn put(source: &TestBroker, key: &str, value: &str) {
+    let keyed = [RecordToWrite {
+        key: Some(key.to_owned().into()),
+        ..record(value)
+    }];
+    let mut client = source.client().await;
+    let produced = client.produce("t", 0, Compression::None, &keyed).await;
+    produced.unwrap();
+}
+
+/// The source's backup has 20 records, and the key `k` is the first. A segment has 12 records.
+async fn compacted_mirror() -> (TestBroker, TestBroker) {
     let compact = [
         ("cleanup.policy", "compact"),
         ("internal.segment.bytes", "1000"),
         ("min.cleanable.dirty.ratio", "0"),
     ];
     let (mut source, _) = source_with(&compact, 0).await;
-    let put = async |source: &TestBroker, key: String, value: &str| {
-        let keyed = [RecordToWrite {
-            key: Some(key.into()),
-            ..record(value)
-        }];
-        let mut client = source.client().await;
-        let produced = client.produce("t", 0, Compression::None, &keyed).await;
-        produced.unwrap();
-    };
-    put(&source, "k".into(), "kept").await;
-    put(&source, "other".into(), "kept").await;
+    put(&source, "k", "kept").await;
+    for number in 1..20 {
+        put(&source, &format!("other-{number}"), "kept").await;
+    }
     back_up(&mut source).await;
     let properties = [
         (SERVERS, &*source.address()),
@@ -172,17 +180,89 @@ async fn a_value_that_a_diverged_record_has_replaced_is_copied_again() {
     let target = TestBroker::start(&properties).await;
     let settings = "&settings={%22internal.segment.bytes%22:%221000%22,%22min.cleanable.dirty.ratio%22:%220%22}";
     post(&target, &format!("{CREATE}{settings}")).await;
-    wait_for_offset(&target, "t", LATEST, 2).await;
+    wait_for_offset(&target, "t", LATEST, 20).await;
+    (source, target)
+}
+
+/// Consumers keep the offsets up to `kept`, during the new copy and after it.
+async fn is_copied_again(mut source: TestBroker, mut target: TestBroker, kept: i64) {
+    restore(&mut source).await;
+    repair(&target.http_address()).await;
+    eventually("the log is empty", || async {
+        (offset_of(&target, "t", LATEST).await == 0).then_some(())
+    })
+    .await;
+    assert_eq!(epoch_end(&target, -1).await, kept);
+    assert_eq!(epoch_end(&target, 2).await, 0, "for a follower");
+    act(&target, "resume").await;
+    becomes_equal(&source.address(), &target.address(), "t").await;
+    act(&target, "failover").await;
+    target.kill().await;
+    target.resume().await;
+    assert_eq!(epoch_end(&target, -1).await, kept);
+    becomes_equal(&source.address(), &target.address(), "t").await;
+    assert_eq!(offset_of(&target, "t", LATEST).await, 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_a_diverged_record_has_replaced_is_copied_and_read_again() {
+    let (source, target) = compacted_mirror().await;
     eventually("the mirror removes the first value", || async {
-        put(&source, "k".into(), "lost").await;
+        put(&source, "k", "lost").await;
         let records = consume(&target.address(), "t", false).await?;
         (records.first()?.offset > 0).then_some(())
     })
     .await;
+    is_copied_again(source, target, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_keep_their_offsets_if_no_diverged_record_can_have_replaced_a_value() {
+    let (source, target) = compacted_mirror().await;
+    put(&source, "k", "lost").await;
+    put(&source, "other-1", "lost").await;
+    wait_for_offset(&target, "t", LATEST, 22).await;
+    is_copied_again(source, target, 20).await;
+}
+
+/// A consumer goes back to this offset if it has read further in the first leader epoch.
+async fn epoch_end(target: &TestBroker, replica_id: i32) -> i64 {
+    use m::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+    let partition = OffsetForLeaderPartition::default()
+        .with_current_leader_epoch(-1)
+        .with_leader_epoch(0);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(m::TopicName("t".into()))
+        .with_partitions(vec![partition]);
+    let request = m::OffsetForLeaderEpochRequest::default()
+        .with_replica_id(m::BrokerId(replica_id))
+        .with_topics(vec![topic]);
+    let cluster = Cluster::new(&target.address(), ClientOptions::default());
+    eventually("the leader responds", || async {
+        let response = cluster.call_any("test", &request).await.ok()?;
+        let found = &response.topics[0].partitions[0];
+        (found.error_code == 0).then_some(found.end_offset)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelete_after_a_repair_has_no_diverged_record() {
+    let (mut source, written) = source_with(&[], 130).await;
+    back_up(&mut source).await;
+    write(&source, 70, 200).await;
+    let mut target = TestBroker::start_tiered(&[(SERVERS, &source.address()), ON_REQUEST]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 200).await;
+    take_point(&target.http_address()).await;
     restore(&mut source).await;
     repair(&target.http_address()).await;
-    act(&target, "resume").await;
-    becomes_equal(&source.address(), &target.address(), "t").await;
+    delete_topic(&target.address(), "t").await;
+    target.kill().await;
+    target.resume().await;
+    let report = post(&target, "/tier/undelete?topic=t&to=u").await;
+    assert_eq!(report["incomplete_partitions"], json!([]), "{report}");
+    assert!(values_of(&target, "u").await == written);
 }
 
 /// The mirror has 100 equal and 100 diverged records on three brokers, and the source has 150
@@ -275,6 +355,43 @@ async fn a_stale_replica_that_is_elected_after_the_link_is_deleted_has_no_diverg
         .wait_for("t", "the replica leads", |p| p.leader == 3)
         .await;
     assert!(read_all(&mut target.client(3).await, "t", 0).await == written[..100]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelete_gets_no_diverged_record_from_a_replica_that_has_missed_the_repair() {
+    let (mut source, written) = source_with(&[], 130).await;
+    back_up(&mut source).await;
+    write(&source, 70, 200).await;
+    let (from, tier) = (source.address(), SharedTier::default());
+    let properties = tier.properties(&[(SERVERS, &from), ON_REQUEST]);
+    let mut target = TestCluster::start_apart(1, &properties).await;
+    let create = format!("POST {CREATE}&replication_factor=1");
+    succeeds(&target.http_address(1), &create).await;
+    becomes_equal(&from, &target.bootstrap(), "t").await;
+    take_point(&target.http_address(1)).await;
+    restore(&mut source).await;
+    shows(&target.http_address(1), "/mirrors/0/state", "failed").await;
+    target.stop(1).await;
+
+    let quorum = target.quorum(target.controllers()[0]);
+    let image = quorum.current_image(PATIENCE).await.unwrap();
+    let topic_id = image.topic("t").unwrap().id;
+    let mirror = image.links().mirror(topic_id).unwrap();
+    let (partition, fault) = mirror.faults().next().unwrap();
+    let id = TopicIdPartition {
+        topic_id,
+        partition,
+    };
+    let repair = LinkCommand::Repair(id, fault.clone(), Repair::Truncate(130, 130));
+    let pause = LinkCommand::Act(LinkAction::Pause, "old".into(), None);
+    for command in [pause, repair] {
+        let command = ControllerCommand::Extension(CommandExtension::Link(Box::new(command)));
+        quorum.submit_command(command).await.unwrap();
+    }
+    quorum.submit(Command::DeleteTopic(topic_id)).await.unwrap();
+    target.resume(1).await;
+    succeeds(&target.http_address(1), "POST /tier/undelete?topic=t&to=u").await;
+    assert!(read_all(&mut target.client(1).await, "u", 0).await == written);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -368,6 +368,16 @@ impl ClusterImage {
     pub fn links(&self) -> &LinkImage {
         &self.links
     }
+
+    /// For a deleted topic. The logs of an unsaved one may still have void records.
+    pub(crate) fn remove_from_links(&mut self, id: TopicId) {
+        if self.topic_by_id(id).is_none() {
+            self.links.mirrors.remove(&id);
+            if self.unsaved_topic(id).is_none() {
+                self.links.remove_truncations(id);
+            }
+        }
+    }
 }
 
 impl LinkImage {
@@ -424,15 +434,6 @@ impl LinkImage {
             }
             record
         })
-    }
-
-    pub(crate) fn remove_topic(&mut self, id: TopicId) {
-        self.mirrors.remove(&id);
-        let partitions = self.truncations.keys().copied();
-        let partitions: Vec<_> = partitions.filter(|one| one.topic_id == id).collect();
-        for partition in partitions {
-            self.truncations.remove(&partition);
-        }
     }
 
     pub(crate) fn remove_link(&mut self, name: &str) {

@@ -64,9 +64,10 @@ pub enum Repair {
     /// At this time.
     #[n(1)]
     AcceptCompaction(#[n(0)] TimestampMs),
-    /// Deletes the mirror's records from this offset on.
+    /// Deletes the mirror's records from the first offset on. The source has other records from
+    /// the second, which is not lower.
     #[n(2)]
-    Truncate(#[n(0)] Offset),
+    Truncate(#[n(0)] Offset, #[n(1)] Offset),
 }
 
 impl MirrorPartition {

@@ -15,8 +15,9 @@
 
 use std::sync::Arc;
 
-use strandline_log::{LogError, LogView};
-use strandline_types::{EpochStart, LeaderEpoch, Offset};
+use strandline_log::{LogError, LogView, PartitionLog};
+use strandline_metadata::link::LinkImage;
+use strandline_types::{EpochStart, LeaderEpoch, Offset, TopicIdPartition};
 
 use super::handle::{Partition, PartitionError};
 use super::owned::OwnedPartition;
@@ -35,10 +36,47 @@ impl Partition {
         Some(truncation.start_offset).filter(|offset| *offset < view.log_end_offset)
     }
 
+    /// Kafka's `endOffsetFor` for a consumer, which goes back if its offset is higher. A repair may
+    /// have deleted records that the copy brings back, and the consumer must not read them again.
+    #[doc(hidden)]
+    pub fn consumed_end_for(
+        &self,
+        view: &LogView,
+        epoch: LeaderEpoch,
+    ) -> Option<(LeaderEpoch, Offset)> {
+        let end = view.epochs.end_offset_for(epoch, view.log_end_offset)?;
+        let links = self.gate.links.load();
+        let epochs = view.epochs.entries();
+        let divergence = links.divergence_after(self.id(), epoch, epochs, view.log_end_offset);
+        let higher = divergence.filter(|offset| *offset > end.1);
+        Some(higher.map_or(end, |offset| (epoch, offset)))
+    }
+
     /// Void records no longer count as committed, so their truncation is no loss.
     pub(super) fn without_void_records(&self, view: &LogView, committed_end: Offset) -> Offset {
         committed_end.min(self.diverged_offset_in(view).unwrap_or(Offset::MAX))
     }
+}
+
+/// The offset from which a repair up to `leader_epoch` has voided the records of a log.
+pub(super) fn void_offset(
+    log: &PartitionLog,
+    links: &LinkImage,
+    id: TopicIdPartition,
+    leader_epoch: LeaderEpoch,
+) -> Result<Option<Offset>, LogError> {
+    let end_offset = log.log_end_offset();
+    let last = EpochStart::epoch_at(log.epochs().entries(), end_offset - 1);
+    let next = links.truncation_after(id, last.unwrap_or(LeaderEpoch(-1)));
+    let is_due = |next: &EpochStart| next.epoch <= leader_epoch && next.start_offset < end_offset;
+    let Some(truncation) = next.filter(is_due) else {
+        return Ok(None);
+    };
+    // A lineage may be an estimate, so a batch must confirm it if the log has one.
+    let batch = log.first_batch_from(truncation.start_offset)?;
+    let epoch = batch.map(|batch| batch.epoch).or(last);
+    let is_void = epoch.is_some_and(|epoch| epoch < truncation.epoch);
+    Ok(is_void.then_some(truncation.start_offset))
 }
 
 impl OwnedPartition {
@@ -47,21 +85,9 @@ impl OwnedPartition {
         &mut self,
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<Offset>, LogError> {
-        let end_offset = self.log.log_end_offset();
-        let last = EpochStart::epoch_at(self.log.epochs().entries(), end_offset - 1);
         let links = self.handle.gate.links.load_full();
-        let next = links.truncation_after(self.handle.id(), last.unwrap_or(LeaderEpoch(-1)));
-        let is_due =
-            |next: &EpochStart| next.epoch <= leader_epoch && next.start_offset < end_offset;
-        let Some(truncation) = next.filter(is_due) else {
-            return Ok(None);
-        };
-        // A lineage may be an estimate, so a batch must confirm it if the log has one.
-        let batch = self.log.first_batch_from(truncation.start_offset);
-        let batch = batch.inspect_err(|error| self.report(error))?;
-        let epoch = batch.map(|batch| batch.epoch).or(last);
-        let is_void = epoch.is_some_and(|epoch| epoch < truncation.epoch);
-        Ok(is_void.then_some(truncation.start_offset))
+        void_offset(&self.log, &links, self.handle.id(), leader_epoch)
+            .inspect_err(|error| self.report(error))
     }
 
     fn truncate_diverged(&mut self) -> Result<(), LogError> {

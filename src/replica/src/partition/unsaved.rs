@@ -13,8 +13,9 @@ use strandline_metadata::recovery::UNSAVED_LIMIT_MS;
 use strandline_node::Node;
 use strandline_node::runtime::clock::{monotonic, now_ms};
 use strandline_node::tasks::Task;
-use strandline_types::{MonotonicMs, Offset, TopicIdPartition, TopicPartition};
+use strandline_types::{LeaderEpoch, MonotonicMs, Offset, TopicIdPartition, TopicPartition};
 
+use super::diverged::void_offset;
 use super::handle::Partition;
 use super::opening::log_config;
 use super::table::PartitionManager;
@@ -135,6 +136,10 @@ impl PartitionManager {
             // in records that the bucket has must not cost the later ones.
             if let Err(error) = log.correct_epochs() {
                 tracing::warn!(%error, "the leader epochs of a deleted topic's log cannot be checked");
+            }
+            // The topic may have been deleted before this replica learnt of a repair.
+            if let Some(offset) = void_offset(&log, image.links(), id, LeaderEpoch(i32::MAX))? {
+                log.truncate(offset)?;
             }
             Ok(log)
         })

@@ -139,7 +139,11 @@ impl Draft {
     ) {
         for (id, mut holders) in self.image.unsaved_topics().flat_map(UnsavedTopic::holders) {
             let remote = self.image.remote_state(id).cloned().unwrap_or_default();
-            let tail = Tail::fallback(previous.and_then(|point| point.tails.get(&id)), &remote);
+            // An undelete creates another topic, to which no truncation applies.
+            let earlier = previous.and_then(|point| point.tails.get(&id));
+            let earlier =
+                earlier.and_then(|tail| tail.without_void_records(self.image.links(), id));
+            let tail = Tail::fallback(earlier.as_ref(), &remote);
             holders.retain(|holder| reports.contains_key(holder));
             // After a failure, chance picks the replica, because one may have lost the log.
             let failed = previous.filter(|point| point.unavailable.contains(&id));

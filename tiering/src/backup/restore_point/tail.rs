@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use minicbor::{Decode, Encode};
 use strandline_metadata::RemoteLogImage;
+use strandline_metadata::link::LinkImage;
 use strandline_metadata::recovery::LogEnd;
 use strandline_types::{EpochStart, Offset, TopicIdPartition};
 
@@ -116,6 +117,27 @@ impl Tail {
     pub fn truncate(&mut self, lost: &Run) {
         self.end_offset = self.end_offset.min(lost.base_offset).max(self.start_offset);
         self.runs.retain(|run| run.end_offset <= self.end_offset);
+    }
+
+    /// Drops the runs with records that the repair of a mirror has voided. `None` if the repair has
+    /// truncated the log below the tail.
+    pub(super) fn without_void_records(
+        &self,
+        links: &LinkImage,
+        partition: TopicIdPartition,
+    ) -> Option<Self> {
+        let mut tail = self.clone();
+        let last = EpochStart::epoch_at(&self.epochs, self.end_offset.saturating_sub(1));
+        let truncation = last.and_then(|last| links.truncation_after(partition, last));
+        let offset = truncation.map_or(Offset::MAX, |entry| entry.start_offset);
+        if offset >= self.end_offset {
+            return Some(tail);
+        }
+        let first_void = self.runs.iter().find(|run| run.end_offset > offset);
+        tail.truncate(first_void.filter(|_| offset >= self.start_offset)?);
+        let end_offset = tail.end_offset;
+        tail.epochs.retain(|entry| entry.start_offset < end_offset);
+        Some(tail)
     }
 
     /// Takes the runs of an earlier tail, if the log still has that history.

@@ -74,14 +74,15 @@ pub(super) fn repair(
         (FaultKind::Compacted, Repair::AcceptCompaction(time_ms)) => {
             partition.accepted_ms = time_ms;
         }
-        (FaultKind::Diverged, Repair::Truncate(_)) if has_failed => {
+        (FaultKind::Diverged, Repair::Truncate(..)) if has_failed => {
             let reason =
                 "the whole mirror has failed, so deleted records would not be copied again";
             return Err(Refusal::InvalidRequest(reason.into()));
         }
-        (FaultKind::Diverged, Repair::Truncate(offset)) => {
+        (FaultKind::Diverged, Repair::Truncate(offset, divergence)) => {
             partition.skipped_end_offset = partition.skipped_end_offset.min(offset);
-            records = truncate(image, id, LeaderEpoch(state.leader_epoch.0 + 1), offset)?;
+            let epoch = LeaderEpoch(state.leader_epoch.0 + 1);
+            records = truncate(image, id, epoch, offset, divergence)?;
         }
         _ => return Err(changed()),
     }
@@ -96,6 +97,7 @@ fn truncate(
     id: TopicIdPartition,
     leader_epoch: LeaderEpoch,
     offset: Offset,
+    divergence: Offset,
 ) -> Decided {
     let log = image.remote_state(id).cloned().unwrap_or_default();
     let tiering = log.tiering().unwrap_or_default();
@@ -116,7 +118,9 @@ fn truncate(
     if tiering.compaction.is_some() {
         remote.extend(dirty_from(image, id, offset));
     }
-    let truncations = image.links.with_truncation(id, leader_epoch, offset);
+    let truncations = image
+        .links
+        .with_truncation(id, leader_epoch, offset, divergence);
     // A restore point must not take the log for unchanged.
     let activity = image.idle_end(id).and_then(|_| image.activate(id));
     let extensions = activity.map(RecordExtension::Activity).into_iter();

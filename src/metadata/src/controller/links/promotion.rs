@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strandline_types::{Offset, TopicId, TopicIdPartition};
+use strandline_types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 use super::{
     Decided, LIMITS, check_not_failed, check_placed, in_state, link_record, name_of, next_epoch,
     no_mirror, record,
 };
 use crate::link::{GroupMove, Link, Mirror, MirrorState};
-use crate::{ClusterImage, ClusterRecord, ConfigResource, MetadataRecord};
+use crate::{ClusterImage, ClusterRecord, ConfigResource, MetadataRecord, RecordExtension};
 
 type EndOffsets = BTreeMap<TopicId, Vec<Offset>>;
 
@@ -140,15 +140,17 @@ pub(super) fn make_writable(
             end_offsets: end_offsets.clone(),
             ..Mirror::clone(mirror)
         }));
-        records.extend(topic.partitions.iter().map(|(number, state)| {
-            next_epoch(
-                TopicIdPartition {
-                    topic_id: *id,
-                    partition: *number,
-                },
-                state,
-            )
-        }));
+        for (number, state) in &topic.partitions {
+            let id = TopicIdPartition {
+                topic_id: *id,
+                partition: *number,
+            };
+            let epoch = LeaderEpoch(state.leader_epoch.0 + 1);
+            let truncations = image.links.with_writable_epoch(id, epoch);
+            let truncations = truncations.map(RecordExtension::Truncations);
+            records.extend(truncations.map(ClusterRecord::Extension));
+            records.push(next_epoch(id, state));
+        }
     }
     let has_more = image
         .links

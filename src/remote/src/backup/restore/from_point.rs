@@ -103,11 +103,9 @@ impl Restore<'_> {
         let with_gaps: Vec<_> = with_gaps
             .filter_map(|topic| Some(chosen.image.topic(&topic.topic)?.id))
             .collect();
-        for record in chosen
-            .image
-            .links()
-            .paused_records(|id| with_gaps.contains(&id))
-        {
+        let unsaved = chosen.image.unsaved_topics().map(|topic| topic.id);
+        let links = chosen.image.links().without_truncations_of(unsaved);
+        for record in links.paused_records(|id| with_gaps.contains(&id)) {
             image.apply_record(strandline_metadata::ClusterRecord::Extension(record));
         }
         self.format(image, &claim, directories, &mut report).await?;
