@@ -164,6 +164,6 @@ test("a link shows its mirrors, groups and problems", async ({ ui, broker, ownCl
   await ui.click("Log in");
   await expect(ui.rows("Mirrors of old")).toHaveText([/orders\s*active\s*5\s*90,000\s*0/], { timeout: 60_000 });
   await expect(ui.rows("Groups of old").filter({ hasText: "billing" })).toContainText("exact", { timeout: 30_000 });
-  await ui.sees("taken: a topic with this name exists in this cluster");
+  await ui.sees("taken matches, but is not copied: a topic with this name exists in this cluster");
   await ui.inspect("links");
 });
