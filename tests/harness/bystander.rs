@@ -76,6 +76,11 @@ impl Bystander {
         bystander
     }
 
+    /// Also the name of its group and its transactional id.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
     /// Writes records with and without a transaction, reads exactly these, and commits its offset.
     /// Panics if a step fails or does not end.
     pub async fn work(&mut self) {

@@ -96,8 +96,8 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
         return Err(ErrorCode::OffsetOutOfRange);
     }
     let _gate = partition.enter_gate(&[]).await.map_err(|e| e.code())?;
-    let begun = partition.run(move |owned| owned.delete_records(to)).await;
-    begun.map_err(|e| e.code())?
+    let begun = partition.run(move |owned| owned.delete_records(to));
+    partition.for_client(begun).await.map_err(|e| e.code())?
 }
 
 async fn deleted_by(call: &Call, deadline: Instant, deletion: Deletion) -> Result<i64, ErrorCode> {

@@ -92,6 +92,16 @@ impl LeadershipCheck {
         known.is_some_and(|(epoch, at)| epoch == claim.leader_epoch && at >= since)
     }
 
+    /// Ends the role of each leader for which another replica knows a later leader epoch.
+    pub(crate) async fn fence_replaced(&self, claims: &[LeaderClaim]) {
+        for (claim, outcome) in claims.iter().zip(probe_claims(self, claims).await) {
+            if outcome == Outcome::Replaced {
+                let next = LeaderEpoch(claim.leader_epoch.0.saturating_add(1));
+                claim.partition.fence_below(next);
+            }
+        }
+    }
+
     /// [`unconfirmed`] for one partition.
     pub async fn still_leads(&self, claim: LeaderClaim, freshness: Freshness) -> bool {
         self.unconfirmed(vec![claim], freshness).await.is_empty()

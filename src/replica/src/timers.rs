@@ -12,6 +12,7 @@ use strandline_node::tasks::{Incomplete, Task};
 
 use super::partition::PartitionManager;
 use crate::partition::PeriodicCheck;
+use crate::{LeaderClaim, LeadershipCheck};
 
 #[allow(deprecated)]
 pub use crate::released::{checkpoints, housekeeping};
@@ -41,6 +42,29 @@ impl Task for Housekeeping {
             has_level_3: self.0.log_dirs.has_level_3(),
         };
         self.0.begin_housekeeping(check).await;
+        Ok(())
+    }
+}
+
+/// While the metadata log hangs, a leader notices its replacement by the silence of its followers.
+/// One that waits for a hung disk runs no timer, and would keep its consumers waiting.
+#[doc(hidden)]
+pub struct HungLeaders(pub Arc<PartitionManager>, pub Arc<LeadershipCheck>);
+
+impl Task for HungLeaders {
+    const NAME: &str = "hung-leaders";
+    type Error = Infallible;
+
+    async fn run(&mut self, node: &Node) -> Result<(), Infallible> {
+        if node.quorum.is_left_behind() {
+            let mut leaders = self.0.all();
+            leaders.retain(|partition| partition.is_leader() && partition.is_on_hung_disk());
+            let claims = leaders.into_iter().map(|partition| LeaderClaim {
+                leader_epoch: partition.leader_epoch(),
+                partition,
+            });
+            self.1.fence_replaced(&claims.collect::<Vec<_>>()).await;
+        }
         Ok(())
     }
 }

@@ -13,6 +13,7 @@ use strandline_tests::numbered::{expected, read, send};
 use strandline_tests::{
     Bystander, PATIENCE, TestBroker, TestCluster, eventually, produce_of, with_flush_shim,
 };
+use strandline_types::TRANSACTIONS_TOPIC;
 use strandline_wire::special_timestamp::EARLIEST;
 use strandline_wire::{ApiKey, ErrorCode, text};
 use tokio::time::timeout;
@@ -20,7 +21,9 @@ use tokio::time::timeout;
 use crate::cluster::three_brokers::set_configs;
 use crate::replica::compaction::{EAGER, OFTEN, read_keys, write};
 use crate::replica::compaction_settings::set;
+use crate::replica::log_starts::try_delete_records;
 use crate::replica::replica_life_cycle::lead_with;
+use crate::replica::stale_leaders::prefer_broker_1;
 use crate::{TIERED, delete_topic, produce, read_all};
 
 /// Only the hang's deadline can remove a replica from an ISR.
@@ -124,6 +127,35 @@ async fn the_only_disk_of_the_active_controller_hangs() {
         let cluster = TestCluster::start(3, &PROPERTIES).await;
         let (controller, _) = cluster.quorum(1).leader();
         others_continue_and_the_replicas_return(cluster, controller, &["log"]).await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_leaves_a_replica_that_waits_for_a_hung_disk() {
+    with_flush_shim(Box::pin(async {
+        let one = [("transaction.state.log.num.partitions", "1")];
+        let mut cluster = TestCluster::start(3, &[&PROPERTIES[..3], &one].concat()).await;
+        let mut bystander = Bystander::start(&cluster.bootstrap()).await;
+        let name = bystander.topic().to_owned();
+        for topic in [&name, TRANSACTIONS_TOPIC] {
+            prefer_broker_1(&cluster, topic).await;
+        }
+        bystander.work().await;
+        let hang = HungFlushes::in_this_process(&[cluster.path(1).join("log")]);
+        // The replica flushes its new log start, and then handles no other message.
+        let mut connection = cluster.connection(1).await;
+        let (error, _) = try_delete_records(&mut connection, &name, 0, 1).await;
+        assert_eq!(error, ErrorCode::KafkaStorageError.code());
+        eventually("the replica resigns", || async {
+            let image = cluster.quorum(2).image();
+            let leader = image.topic(&name)?.partitions.get(&0)?.leader?;
+            (leader.0 != 1).then_some(())
+        })
+        .await;
+        bystander.work().await;
+        drop(hang);
+        cluster.stop_all().await;
     }))
     .await;
 }

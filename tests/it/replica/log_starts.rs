@@ -16,6 +16,17 @@ use crate::{TIERED, offloaded, produce};
 
 /// Deletes the records of a partition below `offset`.
 pub async fn delete_records(connection: &mut Connection, topic: &str, number: i32, offset: i64) {
+    let result = try_delete_records(connection, topic, number, offset).await;
+    assert_eq!(result, (0, offset));
+}
+
+/// Returns the error code and the low watermark.
+pub async fn try_delete_records(
+    connection: &mut Connection,
+    topic: &str,
+    number: i32,
+    offset: i64,
+) -> (i16, i64) {
     let partition = DeleteRecordsPartition::default()
         .with_partition_index(number)
         .with_offset(offset);
@@ -30,7 +41,7 @@ pub async fn delete_records(connection: &mut Connection, topic: &str, number: i3
         .await
         .unwrap();
     let answer = &answer.topics[0].partitions[0];
-    assert_eq!((answer.error_code, answer.low_watermark), (0, offset));
+    (answer.error_code, answer.low_watermark)
 }
 
 /// Offsets and values of partition 0 of `t` on a broker's disk, from `start` on.

@@ -197,7 +197,7 @@ async fn reassign(cluster: &TestCluster, topic: &str, replicas: &[i32]) {
         .await;
 }
 
-async fn prefer_broker_1(cluster: &TestCluster, topic: &str) {
+pub(crate) async fn prefer_broker_1(cluster: &TestCluster, topic: &str) {
     let elect = m::ElectLeadersRequest::default().with_topic_partitions(None);
     let broker = Broker(cluster, 1);
     eventually("broker 1 leads", || async {

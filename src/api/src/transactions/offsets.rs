@@ -140,7 +140,10 @@ async fn verify(
     let adds = call.version >= ADDS;
     let header = BatchHeader::in_transaction(producer.id, producer.epoch);
     let begun = found.run_in_memory(move |owned| owned.begin_verification(&header, adds));
-    let begun = begun.await.map_err(|_| ErrorCode::NotCoordinator)?;
+    let begun = found
+        .for_client(begun)
+        .await
+        .map_err(|_| ErrorCode::NotCoordinator)?;
     let Some(number) = begun.map_err(|error| error.code())? else {
         return Ok(None);
     };

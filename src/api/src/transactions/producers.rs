@@ -58,10 +58,8 @@ async fn producers(
 ) -> Result<Vec<ActiveProducer>, ErrorCode> {
     // Followers know the producers as well: `find-hanging --broker-id` asks every replica.
     let partition = find(call, topic, index)?;
-    let mut all = partition
-        .run(|owned| owned.log().producers().active().collect::<Vec<_>>())
-        .await
-        .map_err(|e| e.code())?;
+    let listing = partition.run(|owned| owned.log().producers().active().collect::<Vec<_>>());
+    let mut all = partition.for_client(listing).await.map_err(|e| e.code())?;
     all.sort_by_key(|producer| producer.producer_id);
     Ok(all)
 }

@@ -121,10 +121,16 @@ pub(crate) async fn verify_transactions(
             continue;
         }
         let begun = partition.run_in_memory(move |owned| owned.begin_verification(&header, adds));
-        // A stale epoch is rejected when the batch is appended.
-        if let Ok(Ok(Some(number))) = begun.await {
-            let place = (topic.clone(), index);
-            unverified.push((place, partition.topic_partition.clone(), number));
+        let place = (topic.clone(), index);
+        match partition.for_client(begun).await {
+            Ok(Ok(Some(number))) => {
+                unverified.push((place, partition.topic_partition.clone(), number));
+            }
+            // A stale epoch is rejected when the batch is appended.
+            Ok(_) => {}
+            Err(error) => {
+                verified.places.insert(place, Err(error.code()));
+            }
         }
     }
     if unverified.is_empty() {

@@ -17,7 +17,7 @@ use strandline_replica::cleaner::{LogCleaner, clean_logs};
 use strandline_replica::partition::{IsrRequest, PartitionManager, UntouchedLogDirs};
 use strandline_replica::partition::{PartitionActivation, UnsavedLogRemoval};
 use strandline_replica::retention::LocalRetention;
-use strandline_replica::timers::{Checkpoints, Housekeeping};
+use strandline_replica::timers::{Checkpoints, Housekeeping, HungLeaders};
 use strandline_replica::{
     BrokerConnections, FetcherParts, LeadershipCheck, LogDirMonitor, RemoteStates, ReplicaFetchers,
     forward_isr_requests,
@@ -304,6 +304,7 @@ impl Components {
         tasks.schedule(node, repairer.into_task());
         tasks.schedule(node, BalanceDriver::new(broker.balancer.clone()));
         tasks.schedule(node, Housekeeping(partitions()));
+        tasks.schedule(node, HungLeaders(partitions(), broker.leadership.clone()));
         tasks.schedule(node, Checkpoints(partitions()));
         tasks.schedule(node, LocalRetention(partitions()));
         tasks.schedule(node, UnsavedLogRemoval(partitions()));

@@ -78,7 +78,11 @@ async fn verify_once(
     let (partition, leader) = find_coordinator(&service.node, &request.transactional_id)?;
     let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if leader.0 == service.node.id() {
-        return verify_locally(service, partition, request).await;
+        // The coordinator's disk may hang, and the requests behind the produce wait too.
+        let verifying = tokio::time::timeout(TIMEOUT, verify_locally(service, partition, request));
+        return verifying
+            .await
+            .map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
     }
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for tp in &request.partitions {

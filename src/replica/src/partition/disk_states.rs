@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use strandline_node::Node;
 use strandline_replication::DiskState;
@@ -11,6 +12,9 @@ use tokio::sync::watch;
 
 use super::handle::{Partition, PartitionError};
 use super::log_dirs::LogDirs;
+
+/// On a hung disk, a replica that does not wait for it handles a task within this time.
+const TASK_GRACE: Duration = Duration::from_millis(200);
 
 /// In the order of `log.dirs`. The released [`LogDirs`] must stay unwind safe.
 #[derive(Debug, Default)]
@@ -70,6 +74,13 @@ fn any_hangs(states: &[DiskState], log_dirs: &[usize]) -> bool {
     log_dirs
         .iter()
         .any(|index| states.get(*index) == Some(&DiskState::Hung))
+}
+
+fn hung_directory() -> PartitionError {
+    PartitionError::Refused {
+        code: ErrorCode::KafkaStorageError,
+        message: "the log directory of this partition hangs".into(),
+    }
 }
 
 /// The state of the disk with the metadata log.
@@ -148,6 +159,24 @@ impl Partition {
         }
     }
 
+    /// Waits for a `task` of this replica on behalf of a client. The client gets a retriable error if
+    /// the replica waits for a disk that hangs, and the task may then still run later.
+    #[doc(hidden)]
+    pub async fn for_client<T>(
+        &self,
+        task: impl Future<Output = Result<T, PartitionError>>,
+    ) -> Result<T, PartitionError> {
+        let stuck = async {
+            self.unless_hung(std::future::pending::<()>()).await;
+            tokio::time::sleep(TASK_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            result = task => result,
+            () = stuck => Err(hung_directory()),
+        }
+    }
+
     pub(crate) fn disk_state(&self) -> DiskState {
         let [own, target] = self
             .awaited_dirs()
@@ -165,14 +194,13 @@ impl Partition {
         if is_internal_topic(&self.topic_partition.topic) {
             return;
         }
-        let code = ErrorCode::KafkaStorageError;
+        let error = hung_directory();
         self.mailbox.reject_appends(|appends| {
             for (batch, connection) in appends.with_connections() {
                 self.rejected_batches()
-                    .note_unknown(&batch.header, code, connection);
+                    .note_unknown(&batch.header, error.code(), connection);
             }
-            let message = "the log directory of this partition hangs".into();
-            appends.fail(&PartitionError::Refused { code, message });
+            appends.fail(&error);
         });
     }
 }

@@ -320,7 +320,7 @@ impl Partition {
     }
 
     /// Ends the published role of a replica that is too busy to take that of `epoch`.
-    pub(super) fn fence_below(&self, epoch: LeaderEpoch) {
+    pub(crate) fn fence_below(&self, epoch: LeaderEpoch) {
         let mut fence = self.fence.lock();
         if *fence < epoch {
             *fence = epoch;
