@@ -5,6 +5,7 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use strandline_node::runtime::stop::{commit_timeout, patience};
+use strandline_replica::partition::TaskGrace;
 use strandline_replica::{Freshness, LeaderClaim};
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
@@ -27,6 +28,7 @@ pub async fn delete_records(
     let deadline = Instant::now() + commit_timeout(request.timeout_ms);
     // Begin all deletions before waiting for the first.
     let mut begun = Vec::with_capacity(request.topics.len());
+    let mut grace = TaskGrace::default();
     // Kafka's answer has no place for a topic without partitions.
     for topic in request
         .topics
@@ -36,7 +38,8 @@ pub async fn delete_records(
         let key = topic_key(&topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in topic.partitions {
-            let deletion = begin_deletion(call, &key, asked.partition_index, asked.offset).await;
+            let deletion =
+                begin_deletion(call, &mut grace, &key, asked.partition_index, asked.offset).await;
             partitions.push((asked.partition_index, deletion));
         }
         begun.push((topic.name, partitions));
@@ -63,7 +66,13 @@ pub async fn delete_records(
 /// A deletion that waits for the followers.
 type Deletion = Result<oneshot::Receiver<i64>, ErrorCode>;
 
-async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) -> Deletion {
+async fn begin_deletion(
+    call: &Call,
+    grace: &mut TaskGrace,
+    topic: &TopicKey,
+    index: i32,
+    offset: i64,
+) -> Deletion {
     if let Some(name) = topic.name() {
         refuse(name, Act::DeleteRecords).map_err(|(code, _)| code)?;
     }
@@ -95,9 +104,14 @@ async fn begin_deletion(call: &Call, topic: &TopicKey, index: i32, offset: i64) 
         }
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let _gate = partition.enter_gate(&[]).await.map_err(|e| e.code())?;
-    let begun = partition.run(move |owned| owned.delete_records(to));
-    partition.for_client(begun).await.map_err(|e| e.code())?
+    let begun = async {
+        let _gate = partition.enter_gate(&[]).await?;
+        partition.run(move |owned| owned.delete_records(to)).await
+    };
+    partition
+        .for_client(grace, begun)
+        .await
+        .map_err(|e| e.code())?
 }
 
 async fn deleted_by(call: &Call, deadline: Instant, deletion: Deletion) -> Result<i64, ErrorCode> {

@@ -147,6 +147,17 @@ async fn a_transaction_leaves_a_replica_that_waits_for_a_hung_disk() {
         let mut connection = cluster.connection(1).await;
         let (error, _) = try_delete_records(&mut connection, &name, 0, 1).await;
         assert_eq!(error, ErrorCode::KafkaStorageError.code());
+        // A request waits once, and not for each of its partitions.
+        let topic = m::describe_producers_request::TopicRequest::default()
+            .with_name(m::TopicName(text(&*name)))
+            .with_partition_indexes(vec![0; 2000]);
+        let request = m::DescribeProducersRequest::default().with_topics(vec![topic]);
+        let call = connection.call(ApiKey::DescribeProducers, 0, &request);
+        let response: m::DescribeProducersResponse =
+            timeout(PATIENCE, call).await.unwrap().unwrap();
+        let codes = response.topics[0].partitions.iter();
+        let codes: Vec<_> = codes.map(|one| one.error_code).collect();
+        assert_eq!(codes, [error; 2000]);
         eventually("the replica resigns", || async {
             let image = cluster.quorum(2).image();
             let leader = image.topic(&name)?.partitions.get(&0)?.leader?;

@@ -172,8 +172,11 @@ pub(super) async fn admit_batch(
         return Err(reject(&records, ErrorCode::NotLeaderOrFollower, None));
     }
     let origin = origin.map_err(|code| {
-        let message = "the transaction does not take the partition".to_owned();
-        reject(&records, code, Some(message))
+        let message = match code {
+            ErrorCode::KafkaStorageError => code.message(),
+            _ => "the transaction does not take the partition",
+        };
+        reject(&records, code, Some(message.to_owned()))
     })?;
     let bytes = records.len() as u64;
     let mut batch = validated(call, &partition, records)

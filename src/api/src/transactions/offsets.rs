@@ -8,6 +8,7 @@ use strandline_coordinator::{
     BatchKind, CommitPartition, MemberIdentity, OffsetAndMetadata, Producer, Reply,
 };
 use strandline_node::runtime::clock::now_ms;
+use strandline_replica::partition::TaskGrace;
 use strandline_types::{OFFSETS_TOPIC, TopicPartition};
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::BatchHeader;
@@ -141,7 +142,7 @@ async fn verify(
     let header = BatchHeader::in_transaction(producer.id, producer.epoch);
     let begun = found.run_in_memory(move |owned| owned.begin_verification(&header, adds));
     let begun = found
-        .for_client(begun)
+        .for_client(&mut TaskGrace::default(), begun)
         .await
         .map_err(|_| ErrorCode::NotCoordinator)?;
     let Some(number) = begun.map_err(|error| error.code())? else {

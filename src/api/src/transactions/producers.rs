@@ -5,6 +5,7 @@ use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
 use strandline_log::ActiveProducer;
+use strandline_replica::partition::TaskGrace;
 use strandline_types::validate_topic_name;
 use strandline_wire::ErrorCode;
 use strandline_wire::produce::TopicKey;
@@ -19,6 +20,7 @@ pub async fn describe_producers(
 ) -> m::DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut room = AnswerRoom::of(call);
+    let mut grace = TaskGrace::default();
     for topic in request.topics {
         let key = topic_key(&topic.name);
         let knows_topic = call.image().topic(&topic.name).is_some();
@@ -27,7 +29,7 @@ pub async fn describe_producers(
             let answer = PartitionResponse::default().with_partition_index(index);
             let found = match validate_topic_name(&topic.name) {
                 Ok(()) if room.is_spent() => Err(ErrorCode::InvalidRequest),
-                Ok(()) => producers(call, &key, index).await,
+                Ok(()) => producers(call, &mut grace, &key, index).await,
                 Err(_) => Err(ErrorCode::InvalidTopicException),
             };
             let refused = answer.clone();
@@ -53,13 +55,18 @@ pub async fn describe_producers(
 
 async fn producers(
     call: &Call,
+    grace: &mut TaskGrace,
     topic: &TopicKey,
     index: i32,
 ) -> Result<Vec<ActiveProducer>, ErrorCode> {
     // Followers know the producers as well: `find-hanging --broker-id` asks every replica.
     let partition = find(call, topic, index)?;
-    let listing = partition.run(|owned| owned.log().producers().active().collect::<Vec<_>>());
-    let mut all = partition.for_client(listing).await.map_err(|e| e.code())?;
+    let listing =
+        partition.run_in_memory(|owned| owned.log().producers().active().collect::<Vec<_>>());
+    let mut all = partition
+        .for_client(grace, listing)
+        .await
+        .map_err(|e| e.code())?;
     all.sort_by_key(|producer| producer.producer_id);
     Ok(all)
 }

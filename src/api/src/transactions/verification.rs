@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use strandline_coordinator::Producer;
+use strandline_replica::partition::TaskGrace;
 use strandline_types::acl::AclOperation;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchHeader, BatchOrigin};
@@ -96,6 +97,7 @@ pub(crate) async fn verify_transactions(
     let adds = call.version >= ADDS;
     let mut verified = VerifiedTransactions::default();
     let mut unverified = Vec::new();
+    let mut grace = TaskGrace::default();
     for (topic, index, header) in batches {
         // Partitions that cannot be written to have an error of their own, and join no transaction.
         let partition = match find_led(call, topic, index) {
@@ -122,7 +124,7 @@ pub(crate) async fn verify_transactions(
         }
         let begun = partition.run_in_memory(move |owned| owned.begin_verification(&header, adds));
         let place = (topic.clone(), index);
-        match partition.for_client(begun).await {
+        match partition.for_client(&mut grace, begun).await {
             Ok(Ok(Some(number))) => {
                 unverified.push((place, partition.topic_partition.clone(), number));
             }

@@ -9,12 +9,18 @@ use strandline_replication::DiskState;
 use strandline_types::is_internal_topic;
 use strandline_wire::ErrorCode;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::handle::{Partition, PartitionError};
 use super::log_dirs::LogDirs;
 
 /// On a hung disk, a replica that does not wait for it handles a task within this time.
 const TASK_GRACE: Duration = Duration::from_millis(200);
+
+/// The end of a request's one wait for replicas on hung disks, however many partitions it names.
+#[derive(Default)]
+#[doc(hidden)]
+pub struct TaskGrace(Option<Instant>);
 
 /// In the order of `log.dirs`. The released [`LogDirs`] must stay unwind safe.
 #[derive(Debug, Default)]
@@ -164,11 +170,15 @@ impl Partition {
     #[doc(hidden)]
     pub async fn for_client<T>(
         &self,
+        grace: &mut TaskGrace,
         task: impl Future<Output = Result<T, PartitionError>>,
     ) -> Result<T, PartitionError> {
         let stuck = async {
             self.unless_hung(std::future::pending::<()>()).await;
-            tokio::time::sleep(TASK_GRACE).await;
+            let end = *grace.0.get_or_insert_with(|| Instant::now() + TASK_GRACE);
+            if end > Instant::now() {
+                tokio::time::sleep_until(end).await;
+            }
         };
         tokio::select! {
             biased;

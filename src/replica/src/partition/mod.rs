@@ -73,6 +73,8 @@ mod table_tests;
 
 pub use cleaned::CleaningScope;
 pub(crate) use deadlines::LastVisit;
+#[doc(hidden)]
+pub use disk_states::TaskGrace;
 pub(crate) use disk_states::metadata_disk;
 pub use gaps::{Wait, has_gaps};
 pub use gate::{AppendPause, LeaderLog};
