@@ -6,10 +6,11 @@
 //! | mirror | effect of the diverged records | start of the copy |
 //! |---|---|---|
 //! | compacted | The log cleaner of any replica may have removed the values that they replace. | the start of the source |
-//! | tiered | Remote segments note how each transaction has ended. | the start of the transactions that the source has not committed, or that the mirror has aborted |
+//! | tiered or compacted | Remote segments and the log cleaner rely on how each transaction has ended. | the start of the transactions that the source has not committed, or that the mirror has aborted |
 //!
 //! Consumers of a compacted mirror keep their offsets if every replica has the diverged records in
-//! its active segment, which is never cleaned. Otherwise they may have missed a value, and go back.
+//! its active segment, which is never cleaned, and the leader has copied them from the source itself.
+//! Otherwise they may have missed a value, and go back.
 //!
 //! The mirror keeps the batches that the source has expired, although nothing can prove them equal.
 
@@ -267,13 +268,13 @@ impl<'a> Search<'a> {
             return Ok(lowest..lowest);
         }
         let mut offset = self.end_of_equal_batches(lowest..end).await?;
-        if self.is_tiered && offset > lowest {
+        if (self.is_tiered || own.is_compacted) && offset > lowest {
             offset = self.stable_offset(lowest..offset).await?;
             offset = self.start_of_aborted(lowest..offset).await?;
         }
         Ok(if !own.is_compacted {
             offset..offset
-        } else if self.may_have_cleaned_from(offset).await {
+        } else if self.may_have_cleaned_from(offset).await? {
             lowest..lowest
         } else {
             lowest..offset
@@ -281,7 +282,9 @@ impl<'a> Search<'a> {
     }
 
     /// Whether a record from `offset` on is in a sealed segment. A replica that is down may have one.
-    async fn may_have_cleaned_from(&self, offset: Offset) -> bool {
+    /// So may an earlier leader, whose cleaned segments a new replica has joined into one.
+    async fn may_have_cleaned_from(&self, offset: Offset) -> Result<bool, LinkError> {
+        let first = self.mirror_batch(offset).await?;
         let image = self.links.image();
         let id = TopicIdPartition {
             topic_id: self.topic_id,
@@ -289,7 +292,7 @@ impl<'a> Search<'a> {
         };
         let remote = image.remote_state(id);
         let Some(state) = image.partition(id) else {
-            return true;
+            return Ok(true);
         };
         let request = MirrorBatchRequest {
             is_for_any_replica: true,
@@ -299,8 +302,11 @@ impl<'a> Search<'a> {
         let ask = |replica: &BrokerId| connections.request(*replica, &request, REQUEST_TIMEOUT);
         let logs = futures::future::join_all(state.replicas.iter().map(ask)).await;
         let is_unsealed = |log: &MirrorLog| log.active_base_offset <= offset;
-        remote.is_some_and(|remote| remote.highest_remote_offset() >= offset)
-            || !logs.iter().all(|log| log.as_ref().is_ok_and(is_unsealed))
+        let is_inherited =
+            |batch: BatchHeader| batch.partition_leader_epoch != state.leader_epoch.0;
+        Ok(first.is_some_and(is_inherited)
+            || remote.is_some_and(|remote| remote.highest_remote_offset() >= offset)
+            || !logs.iter().all(|log| log.as_ref().is_ok_and(is_unsealed)))
     }
 
     /// The first boundary from which a truncation deletes no batch that the source has only

@@ -165,13 +165,19 @@ impl Round {
         Ok((session.partitions(response, &wanted), is_partial))
     }
 
-    /// The source's offsets in the partitions whose fetch offset is out of range.
+    /// The source's offsets in the partitions whose fetch offset is out of range. A source that has
+    /// lost only the last record accepts the offset of that record, as its own end.
     async fn bounds_of_rejected(
         &self,
         responses: &[Option<PartitionData>],
     ) -> HashMap<TopicPartition, std::ops::Range<Offset>> {
         let rejected = self.slots.iter().zip(responses).filter_map(|(slot, data)| {
-            let is_rejected = data.as_ref()?.error_code == ErrorCode::OffsetOutOfRange.code();
+            let data = data.as_ref()?;
+            let is_at_end = |copier: &Copier| {
+                copier.is_in_doubt() && copier.fetch_offset() == data.high_watermark
+            };
+            let is_rejected = data.error_code == ErrorCode::OffsetOutOfRange.code()
+                || (data.error_code == 0 && slot.copier.as_ref().is_some_and(is_at_end));
             let leader = slot.source.filter(|_| is_rejected)?;
             Some((slot.partition.topic_partition.clone(), leader))
         });
@@ -198,6 +204,7 @@ async fn step(
         return slot.lose_leader("the source's response lacks the partition".into(), RETRY);
     };
     let result = match (check("the source", data.error_code, None), bounds) {
+        (Ok(()), Some(bounds)) if bounds.end < copier.end_offset() => copier.out_of_range(bounds),
         (Ok(()), _) => copy(links, source, slot, &mirror, data, asked_ms).await,
         (Err(_), Some(bounds)) => copier.out_of_range(bounds),
         (Err(error), None) => {

@@ -132,6 +132,19 @@ async fn a_repair_replaces_only_the_diverged_records_and_a_consumer_waits_for_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_source_that_has_lost_one_record_is_noticed_and_repaired() {
+    let (mut source, written) = source_with(&[], 30).await;
+    back_up(&mut source).await;
+    write(&source, 1, 200).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address())]).await;
+    post(&target, CREATE).await;
+    wait_for_offset(&target, "t", LATEST, 31).await;
+    restore(&mut source).await;
+    repair(&target.http_address()).await;
+    has_values(&target.address(), &written).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_archive_keeps_the_records_that_its_source_has_expired() {
     let (mut source, mut written) = source_with(&[], 50).await;
     back_up(&mut source).await;
@@ -223,6 +236,39 @@ async fn consumers_keep_their_offsets_if_no_diverged_record_can_have_replaced_a_
     put(&source, "other-1", "lost").await;
     wait_for_offset(&target, "t", LATEST, 22).await;
     is_copied_again(source, target, 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_go_back_if_an_earlier_leader_has_had_the_diverged_records() {
+    let (source, mut target) = compacted_mirror().await;
+    put(&source, "k", "lost").await;
+    wait_for_offset(&target, "t", LATEST, 21).await;
+    target.stop().await;
+    target.resume().await;
+    is_copied_again(source, target, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consumers_go_back_to_a_compacted_transaction_whose_commit_the_source_has_lost() {
+    let (mut source, target) = compacted_mirror().await;
+    let transactional = producer(&source.address(), "p", None).await;
+    transactional.begin_transaction().unwrap();
+    let keyed = RecordToWrite {
+        key: Some("k".into()),
+        ..record("open")
+    };
+    transactional.send("t", Some(0), &keyed, 0).await.unwrap();
+    transactional.flush().await;
+    back_up(&mut source).await;
+    transactional.commit_transaction().await.unwrap();
+    wait_for_offset(&target, "t", LATEST, 22).await;
+    restore(&mut source).await;
+    repair(&target.http_address()).await;
+    eventually("the log is empty", || async {
+        (offset_of(&target, "t", LATEST).await == 0).then_some(())
+    })
+    .await;
+    assert_eq!(epoch_end(&target, -1).await, 20);
 }
 
 /// A consumer goes back to this offset if it has read further in the first leader epoch.

@@ -33,6 +33,7 @@ use strandline_metadata::ClusterImage;
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::Command;
+use strandline_metadata::link::FaultKind;
 use strandline_types::sync::Mutex;
 use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs};
 use tokio_util::sync::CancellationToken;
@@ -277,7 +278,7 @@ async fn plan_log_dir(cleaning: Arc<LogCleaner>, log_dir: usize) -> Vec<Work> {
         .filter(|p| p.config().cleanup_policy.compact && !p.is_offline() && p.moving().is_none())
         // Until the local and the remote log are reconciled, it is unknown which segments are
         // copied.
-        .filter(|p| !p.is_taking_over());
+        .filter(|p| !p.is_taking_over() && !has_diverged(p));
     let mut compacted = Vec::new();
     for partition in partitions {
         if !cleaning.is_uncleanable(&partition) {
@@ -302,6 +303,15 @@ async fn plan_log_dir(cleaning: Arc<LogCleaner>, log_dir: usize) -> Vec<Work> {
         compacted.into_iter().filter_map(plan).collect::<Vec<_>>()
     });
     planning.await.unwrap_or_default()
+}
+
+/// Such a mirror ends with records that its repair removes, so they must not replace others.
+fn has_diverged(partition: &Partition) -> bool {
+    partition.mirror().is_some_and(|mirror| {
+        let known = mirror.partition(partition.topic_partition.partition);
+        let fault = known.and_then(|known| known.fault.as_ref());
+        fault.is_some_and(|fault| fault.kind == FaultKind::Diverged)
+    })
 }
 
 /// The work that is due, the dirtiest log first.
