@@ -24,6 +24,8 @@ pub(crate) const HAS_MEMBERS: &str = "not copied: it has members in this cluster
 /// An unchanged copy is written again after this time, or it would expire before the source's.
 const REFRESH_MS: i64 = 3_600_000;
 pub(crate) const AHEAD: &str = "ahead of the source";
+/// Ends a response whose state would hide that the group is ahead in other partitions.
+pub(crate) const ALSO_AHEAD: &str = ", and ahead of the source";
 const LEFT_OVER: &str = "has offsets that the source has deleted";
 pub(crate) const RESET: &str = "reset in this cluster";
 pub(crate) const LOST: &str = "lost: it has read in this cluster, and now lacks some offsets";
@@ -48,6 +50,9 @@ pub struct CopyOffsets {
     /// In topics that are promoted. These are copied only with the promotion of the group.
     #[cbor(n(5), default)]
     pub(crate) of_promoted: Vec<CopiedOffset>,
+    /// The offsets of `waiting`. They are only compared.
+    #[cbor(n(6), default)]
+    pub(crate) of_waiting: Vec<CopiedOffset>,
 }
 
 /// As [`CopyOffsets`], for the start offsets of a share group. They only move forwards.
@@ -83,6 +88,15 @@ impl CopiedOffset {
         is_copied && own != self.offset || self.is_changed && own < self.offset
     }
 
+    /// Whether a copy sets this offset in a group that has `own`.
+    fn is_due(&self, own: Option<&OffsetAndMetadata>, stage: Option<GroupMove>) -> bool {
+        match own {
+            Some(own) => self.replaces(own.offset, own.leader_epoch == COPIED_EPOCH),
+            // The source's offset is an old one, unless the group has gone back there.
+            None => stage != Some(GroupMove::ReadsHere) || self.is_changed,
+        }
+    }
+
     /// In a promoted topic: whether the group lacks this offset here, and has not read beyond it.
     fn is_late(&self, coordinator: &GroupCoordinator, group: &str) -> bool {
         let own = coordinator.offset(group, &self.partition);
@@ -110,14 +124,15 @@ fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>, late: usize) -
     let orders: Vec<_> = offsets
         .map(|(own, copied)| own.map(|own| own.cmp(&copied)))
         .collect();
-    match (orders.iter().min(), orders.iter().max()) {
-        (Some(None), _) => LOST,
-        (Some(Some(Ordering::Less)), _) => RESET,
+    let is_ahead = orders.contains(&Some(Ordering::Greater));
+    let state = match orders.iter().min() {
+        Some(None) => LOST,
+        Some(Some(Ordering::Less)) => RESET,
         _ if late > 0 => LATE,
-        (_, Some(Some(Ordering::Greater))) => AHEAD,
+        _ if is_ahead => return AHEAD.into(),
         _ => EXACT,
-    }
-    .into()
+    };
+    format!("{state}{}", if is_ahead { ALSO_AHEAD } else { "" })
 }
 
 impl CopyShareOffsets {
@@ -128,7 +143,7 @@ impl CopyShareOffsets {
     /// Lets all offsets follow the source that no administrator has reset in this cluster.
     #[doc(hidden)]
     pub fn follow_except(&mut self, image: &ClusterImage, reset: &BTreeSet<TopicIdPartition>) {
-        for one in &mut self.0.offsets {
+        for one in self.0.offsets.iter_mut().chain(&mut self.0.of_waiting) {
             one.is_changed |= one.place(image).is_some_and(|id| !reset.contains(&id));
         }
     }
@@ -139,17 +154,15 @@ impl CopyShareOffsets {
         image: &ClusterImage,
         own: &BTreeMap<TopicIdPartition, Offset>,
     ) -> (BTreeMap<TopicIdPartition, Offset>, String) {
-        let placed = self
-            .0
-            .offsets
-            .iter()
-            .filter_map(|one| Some((one.place(image)?, one)));
+        let place = |one| Some((CopiedOffset::place(one, image)?, one));
+        let placed = self.0.offsets.iter().filter_map(place);
         let stage = self.0.stage(image);
-        let due = placed.clone().filter(|(id, one)| match own.get(id) {
+        let is_due = |(id, one): &(TopicIdPartition, &CopiedOffset)| match own.get(id) {
             _ if stage == Some(GroupMove::Promoted) => false,
             Some(own) => one.replaces(*own, false),
             None => stage != Some(GroupMove::ReadsHere),
-        });
+        };
+        let due = placed.clone().filter(is_due);
         let mut due: BTreeMap<_, _> = due.map(|(id, one)| (id, one.offset)).collect();
         let late = self.0.of_promoted.iter().filter_map(|one| {
             let id = TopicIdPartition {
@@ -162,7 +175,9 @@ impl CopyShareOffsets {
         if stage.is_some_and(GroupMove::is_promoting) {
             due.append(&mut late);
         }
-        let after = placed.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset));
+        let waiting = self.0.of_waiting.iter().filter_map(place);
+        let compared = placed.chain(waiting.filter(|one| !is_due(one)));
+        let after = compared.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset));
         let after = state(after, late.len());
         (due, after)
     }
@@ -199,6 +214,8 @@ impl CopyOffsets {
         self.group_move = self.stage(&image);
         let (group, offsets) = (self.group.clone(), self.offsets.clone());
         let of_promoted = self.of_promoted.clone();
+        let of_waiting = std::mem::take(&mut self.of_waiting);
+        let stage = self.group_move;
         let link = self.link.clone();
         let named = offsets
             .iter()
@@ -240,9 +257,6 @@ impl CopyOffsets {
                     && !named.contains(partition)
                     && mirror.is_some_and(|mirror| mirror.link == link && mirror.is_read_only())
             };
-            if coordinator.offsets(&group).any(is_left_over) {
-                return LEFT_OVER.into();
-            }
             let own = |one: &CopiedOffset| {
                 coordinator
                     .offset(&group, &one.partition)
@@ -250,14 +264,23 @@ impl CopyOffsets {
             };
             let is_late = |one: &CopiedOffset| one.is_late(coordinator, &group);
             let (late, others): (Vec<_>, Vec<_>) = of_promoted.into_iter().partition(is_late);
-            let all = offsets.iter().chain(&others);
-            state(all.map(|one| (own(one), one.offset)), late.len())
+            let stays = |one: &&CopiedOffset| {
+                !one.is_due(coordinator.offset(&group, &one.partition), stage)
+            };
+            let waiting = of_waiting.iter().filter(stays);
+            let all = offsets.iter().chain(&others).chain(waiting);
+            let state = state(all.map(|one| (own(one), one.offset)), late.len());
+            if state == EXACT && coordinator.offsets(&group).any(is_left_over) {
+                LEFT_OVER.into()
+            } else {
+                state
+            }
         });
         let state = compare.await.map_err(|code| code.to_string())?;
-        Ok(if has_members && [RESET, LOST, LATE].contains(&&*state) {
-            HAS_MEMBERS.into()
-        } else {
-            state
+        let mut lacking = [RESET, LOST, LATE].into_iter();
+        Ok(match lacking.find_map(|one| state.strip_prefix(one)) {
+            Some(rest) if has_members => format!("{HAS_MEMBERS}{rest}"),
+            _ => state,
         })
     }
 
@@ -281,13 +304,11 @@ impl CopyOffsets {
         let late = late.filter(|one| is_promoting && one.is_late(coordinator, &self.group));
         let due = self.offsets.iter().filter(|one| {
             let own = coordinator.offset(&self.group, &one.partition);
-            // The source's offset is an old one, unless the group has gone back there.
-            let fills = self.group_move != Some(GroupMove::ReadsHere) || one.is_changed;
-            own.map_or(fills, |own| {
-                let is_copied = own.leader_epoch == COPIED_EPOCH;
-                let is_old = now_ms().saturating_sub(own.commit_timestamp_ms) > REFRESH_MS;
-                is_copied && is_old || one.replaces(own.offset, is_copied)
-            })
+            let is_old_copy = own.is_some_and(|own| {
+                own.leader_epoch == COPIED_EPOCH
+                    && now_ms().saturating_sub(own.commit_timestamp_ms) > REFRESH_MS
+            });
+            is_old_copy || one.is_due(own, self.group_move)
         });
         let commit = |one: &CopiedOffset| CommitPartition {
             topic: one.partition.topic.to_string(),

@@ -16,7 +16,8 @@ use strandline_wire::{ErrorCode, text};
 
 use crate::Links;
 use crate::commits::{
-    AHEAD, CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS, LATE, LOST, RESET,
+    AHEAD, ALSO_AHEAD, CopiedOffset, CopyOffsets, CopyShareOffsets, EXACT, HAS_MEMBERS, LATE, LOST,
+    RESET,
 };
 use crate::readiness::topics_outside;
 use crate::report::SyncReport;
@@ -72,6 +73,7 @@ pub(crate) struct GroupPass<'a> {
 struct GroupCopy {
     state: String,
     is_active: bool,
+    is_ahead: bool,
     seen: Seen,
     /// The reason why the group keeps a promotion waiting.
     obstacle: Option<String>,
@@ -125,7 +127,7 @@ impl GroupCopier {
         let copies: Vec<_> = copies.buffered(CONCURRENT_GROUPS).collect().await;
         let mut obstacle = None;
         for (group, copy) in copies {
-            let (state, is_active) = match copy {
+            let (state, is_active, is_ahead) = match copy {
                 Ok(None) => {
                     self.seen.remove(&group);
                     continue;
@@ -133,7 +135,7 @@ impl GroupCopier {
                 Ok(Some(copy)) => {
                     obstacle = obstacle.or(copy.obstacle);
                     self.seen.insert(group.clone(), copy.seen);
-                    (copy.state, copy.is_active)
+                    (copy.state, copy.is_active, copy.is_ahead)
                 }
                 Err(problem) => {
                     let line =
@@ -143,7 +145,7 @@ impl GroupCopier {
                         report.problems.push(line.clone());
                     }
                     obstacle = obstacle.or(Some(line));
-                    (format!("{NOT_COPIED}: {problem}"), false)
+                    (format!("{NOT_COPIED}: {problem}"), false, false)
                 }
             };
             if state == LOST {
@@ -155,6 +157,7 @@ impl GroupCopier {
                 group,
                 state,
                 is_active,
+                is_ahead,
             });
         }
         let is_checked = |name: &String| report.groups.iter().any(|one| one.group == *name);
@@ -219,6 +222,7 @@ impl GroupPass<'_> {
             waiting: Vec::new(),
             group_move: self.link.move_of(name),
             of_promoted: Vec::new(),
+            of_waiting: Vec::new(),
         };
         let mut copied = Vec::new();
         let mut is_behind = false;
@@ -248,6 +252,7 @@ impl GroupPass<'_> {
                     obstacle = Some(format!("the mirror {partition} has no leader"));
                 }
                 request.waiting.push(partition.clone());
+                request.of_waiting.push(up_to(*at));
                 continue;
             };
             let end = own.high_watermark;
@@ -275,7 +280,7 @@ impl GroupPass<'_> {
         if !is_compared && !self.is_promoting(name) {
             return Ok(None);
         }
-        let state = self.send(request, group.listed).await?;
+        let (state, is_ahead) = self.send(request, group.listed).await?;
         if state != HAS_MEMBERS && state != LOST {
             seen.copied.extend(copied);
         }
@@ -308,13 +313,18 @@ impl GroupPass<'_> {
         Ok(Some(GroupCopy {
             state,
             is_active,
+            is_ahead: is_ahead && !has_moved,
             seen,
             obstacle,
         }))
     }
 
-    /// Returns the group's state at its coordinator.
-    async fn send(&self, request: CopyOffsets, listed: ListedGroup) -> Result<String, String> {
+    /// Returns the group's state at its coordinator, and whether it is ahead in any partition.
+    async fn send(
+        &self,
+        request: CopyOffsets,
+        listed: ListedGroup,
+    ) -> Result<(String, bool), String> {
         let (_, coordinator) = self.links.coordinator(&request.group).await?;
         let peers = &self.links.connections;
         let state = if listed.is_share_group {
@@ -324,7 +334,11 @@ impl GroupPass<'_> {
         } else {
             peers.request(coordinator, &request, COMMIT_TIMEOUT).await
         };
-        state.map_err(|error| error.to_string())
+        let state = state.map_err(|error| error.to_string())?;
+        Ok(match state.strip_suffix(ALSO_AHEAD) {
+            Some(first) => (first.to_owned(), true),
+            None => (state.clone(), state == AHEAD),
+        })
     }
 
     /// The groups that an open transaction may still move in a promotion, each with the reason.

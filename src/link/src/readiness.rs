@@ -11,12 +11,12 @@ use strandline_client::ClientError;
 use strandline_metadata::ClusterImage;
 use strandline_metadata::link::{GroupMove, Link, Mirror};
 
-use crate::commits::{AHEAD, HAS_MEMBERS, LATE, LOST, RESET};
+use crate::commits::{HAS_MEMBERS, LATE, LOST, RESET};
 use crate::durability::replicas_of;
 use crate::groups::{NOT_COPIED, RETURNED};
 use crate::report::shortened_line;
 use crate::selection::Selection;
-use crate::source::{SourceMetadata, describe};
+use crate::source::{NO_COORDINATOR, SourceMetadata, describe};
 use crate::status::GroupStatus;
 use crate::survey::{Hidden, SourceGroup, SourceGroups};
 use crate::sync::mirrors;
@@ -155,6 +155,9 @@ impl Readiness<'_> {
                 objections.push(Objection::unchecked(&message));
             }
         }
+        if self.metadata.lacks_coordinator() {
+            objections.push(Objection::unchecked(NO_COORDINATOR));
+        }
         objections.extend(of_hidden(hidden, scope));
         objections
     }
@@ -255,6 +258,12 @@ impl Readiness<'_> {
         let switching = group.topics().into_iter().find(switches);
         let has_moved = self.link.move_of(name) == Some(GroupMove::Promoted);
         let mut objections = Vec::new();
+        if is_named && self.status(name).is_some_and(|one| one.is_ahead) {
+            let message = format!(
+                "group {name} has read further in this cluster, so consumers that come from the source would skip records; reset its offsets in this cluster, unless it has moved already"
+            );
+            objections.push(Objection::new("ahead", name, message));
+        }
         if is_named || switching.is_some() {
             objections.extend(self.of_state(name, is_named));
         }
@@ -283,15 +292,9 @@ impl Readiness<'_> {
         self.states.get(found.ok()?)
     }
 
-    /// A group whose offsets in this cluster are not the source's would repeat or skip records.
+    /// A group with lower offsets in this cluster than at the source would repeat records.
     fn of_state(&self, name: &str, is_named: bool) -> Option<Objection> {
         let state = &*self.status(name)?.state;
-        if is_named && state == AHEAD {
-            let message = format!(
-                "group {name} has read further in this cluster, so consumers that come from the source would skip records; reset its offsets in this cluster, unless it has moved already"
-            );
-            return Some(Objection::new("ahead", name, message));
-        }
         let remedy = match state {
             // The promotion of the group copies these.
             LATE | RETURNED if is_named => return None,

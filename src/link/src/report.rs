@@ -1,10 +1,11 @@
 //! The first broker's reports about its passes over each link. A status asks for a pass that begins
 //! after the request, because a group may have committed since the last one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
+use crc32c::crc32c;
 use minicbor::{Decode, Encode};
 use strandline_replica::peer::PeerRequest;
 use strandline_types::{Offset, TopicId};
@@ -17,6 +18,7 @@ use crate::status::{GroupStatus, PEER_TIMEOUT};
 const MAX_PROBLEM_BYTES: usize = 64 << 10;
 const MAX_LINE_BYTES: usize = 2 << 10;
 const MAX_GROUP_BYTES: usize = 4 << 20;
+const MAX_OMITTED_GROUPS: usize = 500_000;
 /// For the end of the running pass, and for the next one.
 const FRESH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same, if the last pass has failed: its report already says so.
@@ -90,9 +92,9 @@ pub struct SyncReport {
     /// The pass began after the request. Release 0.1.3 does not wait for one.
     #[cbor(n(7), default)]
     pub(crate) is_fresh: bool,
-    /// The report is too small for all groups.
+    /// The checksums of the names of the exact groups for which the report is too small.
     #[cbor(n(8), default)]
-    pub(crate) omits_exact_groups: bool,
+    omitted_groups: BTreeSet<u32>,
 }
 
 /// The source decides how long its errors and names are.
@@ -105,6 +107,11 @@ pub(crate) fn shortened_line(mut line: String) -> String {
 }
 
 impl SyncReport {
+    /// Whether the group is exact, and was left out.
+    pub(crate) fn omits(&self, group: &str) -> bool {
+        self.omitted_groups.contains(&crc32c(group.as_bytes()))
+    }
+
     /// Notes that the source cannot be read. Returns the reported problem if it is new.
     pub(crate) fn interrupt(&mut self, reason: &str) -> Option<&str> {
         let problem = shortened_line(format!(
@@ -152,10 +159,13 @@ impl SyncReport {
         let unchecked = keep(&mut others, MAX_GROUP_BYTES, group_bytes);
         let used = others.iter().map(group_bytes).sum::<usize>() + size_of_val(others.as_slice());
         let room = MAX_GROUP_BYTES.saturating_sub(used);
+        let names = exact.iter().map(|one| crc32c(one.group.as_bytes()));
+        let names: Vec<_> = names.collect();
         let groups = unchecked + keep(&mut exact, room, group_bytes);
+        let omitted = names.into_iter().skip(exact.len());
+        self.omitted_groups = omitted.take(MAX_OMITTED_GROUPS).collect();
         self.groups = [exact, others].concat();
         self.groups.sort_by(|a, b| a.group.cmp(&b.group));
-        self.omits_exact_groups = groups > 0;
         if unchecked > 0 {
             let reason =
                 "the link has too many groups; leave some out with `link alter --exclude-groups`";
@@ -248,6 +258,7 @@ mod tests {
             group: "g".repeat(1 << 20),
             state: String::new(),
             is_active: false,
+            is_ahead: false,
         };
         let report = SyncReport {
             problems: vec!["p".repeat(30_000); 5],
@@ -272,6 +283,7 @@ mod tests {
             group: name.repeat(1 << 20),
             state: state.into(),
             is_active: false,
+            is_ahead: false,
         };
         let states = [EXACT, EXACT, EXACT, EXACT, "late"];
         let names = ["a", "b", "c", "d", "e"].into_iter();
@@ -282,7 +294,9 @@ mod tests {
         .shortened();
         let kept: Vec<_> = report.groups.iter().map(|one| &one.group[..1]).collect();
         assert_eq!(kept, ["a", "b", "e"]);
-        assert!(report.omits_exact_groups && report.objections.is_empty());
+        let omitted = ["b", "c", "d", "e", "new"].map(|name| report.omits(&name.repeat(1 << 20)));
+        assert_eq!(omitted, [false, true, true, false, false]);
+        assert_eq!(report.objections, []);
     }
 
     #[test]

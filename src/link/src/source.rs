@@ -16,12 +16,13 @@ use strandline_metadata::link::{Link, Mirror};
 use strandline_node::Node;
 use strandline_node::config::{SettingsError, invalid, link_names, link_properties};
 use strandline_security::ClientSecurity;
-use strandline_types::{Offset, TopicId, TopicPartition};
+use strandline_types::{OFFSETS_TOPIC, Offset, TopicId, TopicPartition};
 use strandline_wire::text;
 
 use crate::durability::{MIN_ISR, SEGMENT_BYTES};
 
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const NO_COORDINATOR: &str = "some groups of the source have no coordinator";
 /// The link's own loops repeat a request after this time.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 const TOPIC_RESOURCE: i8 = 2;
@@ -111,6 +112,12 @@ impl SourceMetadata {
             .ok_or_else(missing)?
             .as_ref()
             .map_err(Clone::clone)
+    }
+
+    /// The source leaves the groups of such a coordinator out of a listing, without an error.
+    pub fn lacks_coordinator(&self) -> bool {
+        let offsets = self.topic(OFFSETS_TOPIC);
+        offsets.is_ok_and(|topic| topic.partitions.values().any(Option::is_none))
     }
 
     pub fn leader(&self, partition: &TopicPartition) -> Option<SourceLeader> {

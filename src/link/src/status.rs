@@ -94,6 +94,10 @@ pub struct GroupStatus {
     #[serde(default)]
     #[doc(hidden)]
     pub is_active: bool,
+    /// The group has not moved, and has read further in this cluster, whatever else `state` says.
+    #[cbor(n(3), default)]
+    #[serde(skip)]
+    pub(crate) is_ahead: bool,
 }
 
 /// Of one broker.

@@ -167,13 +167,14 @@ impl Links {
             // A pass that is old, or has failed, objects to the whole link.
             let doubt = report.objections.iter().find(|one| one.name == "unchecked");
             match (doubt, &groups) {
+                (Some(doubt), _) if found.contains(doubt) => {}
                 (Some(doubt), _) => found.push(Objection::unchecked(&format!(
                     "the offsets of the groups were not compared: {}",
                     doubt.message
                 ))),
                 (None, Ok(groups)) => {
                     let is_listed =
-                        |name: &str| !report.omits_exact_groups || readiness.status(name).is_some();
+                        |name: &str| !report.omits(name) || readiness.status(name).is_some();
                     let listed = groups.iter().filter(|(name, _)| is_listed(name));
                     found.extend(readiness.uncompared(listed, scope.as_ref()));
                 }

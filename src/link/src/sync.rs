@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use strandline_metadata::link::{Link, LinkCommand, LinkImage, Mirror, MirrorState};
 use strandline_metadata::{ClusterImage, TopicImage};
-use strandline_types::{OFFSETS_TOPIC, Offset, TimestampMs, TopicId, TopicPartition};
+use strandline_types::{Offset, TimestampMs, TopicId, TopicPartition};
 use strandline_wire::special_timestamp::LATEST;
 
 use crate::Links;
@@ -19,7 +19,7 @@ use crate::readiness::Readiness;
 use crate::report::SyncReport;
 use crate::selection::Selection;
 use crate::slot::note_interval_ms;
-use crate::source::{Source, SourceMetadata, describe};
+use crate::source::{NO_COORDINATOR, Source, SourceMetadata, describe};
 use crate::status::Progress;
 use crate::survey::{Detail, Hidden};
 
@@ -312,13 +312,7 @@ impl Synchroniser {
             began = Instant::now();
             ends = source.topic_offsets(&metadata, &names, LATEST).await;
         }
-        let offsets = metadata
-            .topic(OFFSETS_TOPIC)
-            .into_iter()
-            .flat_map(|topic| topic.partitions.values());
-        let is_leaderless = offsets.copied().any(|leader| leader.is_none());
-        let unready = unready
-            .or(is_leaderless.then(|| "some groups of the source have no coordinator".into()));
+        let unready = unready.or(metadata.lacks_coordinator().then(|| NO_COORDINATOR.into()));
         match self.promotion.decide(
             link,
             &promoting,

@@ -73,13 +73,10 @@ async fn a_copied_offset_follows_a_rewind_and_a_reset_outlasts_a_restart() {
     .await;
     is_at(&target, "a", 5).await;
     act(&target, "pause&topic=a").await;
-    shows(
-        &target.http_address(),
-        "/groups/0/state",
-        "behind the source",
-    )
-    .await;
+    shows(&target.http_address(), "/groups/0/state", "reset").await;
+    // The new offset replaces the reset one when the mirror continues.
     commit(&source, "a", 90).await;
+    shows(&target.http_address(), "/groups/0/state", "behind").await;
     act(&target, "resume").await;
     is_at(&target, "a", 90).await;
     assert!(

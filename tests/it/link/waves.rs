@@ -111,6 +111,87 @@ async fn a_group_is_still_checked_when_every_topic_is_promoted() {
     is_at(&target, "a", 95).await;
 }
 
+async fn objections(target: &TestBroker, scope: &str) -> Vec<String> {
+    let path = format!("/links/promotion?name=old&dry_run=true{scope}");
+    let plan = post(target, &path).await;
+    let all = plan["objections"].as_array().unwrap().iter();
+    all.map(|one| one["name"].as_str().unwrap().into())
+        .collect()
+}
+
+const GROUP: &str = "&groups=[%22g%22]";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_offsets_in_a_paused_mirror_are_compared() {
+    let (source, target) = linked().await;
+    act(&target, "pause").await;
+    let all = format!("&topic_pattern=.*{GROUP}");
+    commit(&source, "a", 90).await;
+    assert_eq!(objections(&target, &all).await, [""; 0]);
+    commit(&target, "a", 95).await;
+    assert_eq!(objections(&target, &all).await, ["ahead:g"]);
+    commit(&target, "b", 5).await;
+    assert_eq!(objections(&target, "").await[0], "stale:g");
+    is_at(&target, "a", 95).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_state_of_a_group_hides_no_other() {
+    let (source, target) = linked().await;
+    act(&target, "promote&topic=b").await;
+    shows(&target.http_address(), "/mirrors/1/state", "promoted").await;
+    commit(&source, "b", 100).await;
+    commit(&target, "a", 95).await;
+    assert_eq!(objections(&target, GROUP).await, ["ahead:g"]);
+
+    let (source, target) = linked().await;
+    commit(&target, "a", 95).await;
+    commit(&target, "b", 5).await;
+    assert_eq!(objections(&target, GROUP).await, ["ahead:g", "stale:g"]);
+
+    filled(&source, "c", &[], 10).await;
+    commit(&source, "c", 5).await;
+    is_at(&target, "c", 5).await;
+    let partition = m::offset_delete_request::OffsetDeleteRequestPartition::default();
+    let topic = m::offset_delete_request::OffsetDeleteRequestTopic::default()
+        .with_name(m::TopicName("c".into()))
+        .with_partitions(vec![partition]);
+    let deletion = m::OffsetDeleteRequest::default()
+        .with_group_id(m::GroupId("g".into()))
+        .with_topics(vec![topic]);
+    let cluster = Cluster::new(&source.address(), ClientOptions::default());
+    let deleted = cluster.call_any("test", &deletion).await.unwrap();
+    assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
+    assert_eq!(objections(&target, GROUP).await, ["ahead:g", "stale:g"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_whose_coordinator_is_down_at_the_source_are_unchecked() {
+    let properties = [
+        ("offsets.topic.num.partitions", "1"),
+        ("offsets.topic.replication.factor", "1"),
+    ];
+    let mut source = strandline_tests::TestCluster::start_apart(2, &properties).await;
+    source.create_on("a", &[1, 2]).await;
+    let cluster = Cluster::new(&source.bootstrap(), ClientOptions::default());
+    let offsets = [(("a".into(), 0), 0)].into();
+    eventually("the group commits", || async {
+        commit_offsets(&cluster, "g", ("", -1), &offsets).await.ok()
+    })
+    .await;
+    let coordinator = source.partition("__consumer_offsets", 0).await.unwrap();
+    source.stop(coordinator.leader).await;
+    let target = TestBroker::start(&[(SERVERS, &source.address(3 - coordinator.leader))]).await;
+    post(&target, &format!("{CREATE}&replication_factor=1")).await;
+    shows(&target.http_address(), "/mirrors/0/state", "active").await;
+    assert_eq!(objections(&target, "").await, ["unchecked"]);
+    source.resume(coordinator.leader).await;
+    eventually("the groups are checked", || async {
+        objections(&target, "").await.is_empty().then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_coordinator_is_down_in_this_cluster_is_unchecked() {
     let source = start_source(&[]).await;
