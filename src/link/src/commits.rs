@@ -53,6 +53,9 @@ pub struct CopyOffsets {
     /// The offsets of `waiting`. They are only compared.
     #[cbor(n(6), default)]
     pub(crate) of_waiting: Vec<CopiedOffset>,
+    /// Release 0.1.3 would not recognise a state that ends with [`ALSO_AHEAD`].
+    #[cbor(n(7), default)]
+    pub(crate) knows_also_ahead: bool,
 }
 
 /// As [`CopyOffsets`], for the start offsets of a share group. They only move forwards.
@@ -91,6 +94,7 @@ impl CopiedOffset {
     /// Whether a copy sets this offset in a group that has `own`.
     fn is_due(&self, own: Option<&OffsetAndMetadata>, stage: Option<GroupMove>) -> bool {
         match own {
+            _ if stage == Some(GroupMove::Promoted) => false,
             Some(own) => self.replaces(own.offset, own.leader_epoch == COPIED_EPOCH),
             // The source's offset is an old one, unless the group has gone back there.
             None => stage != Some(GroupMove::ReadsHere) || self.is_changed,
@@ -119,20 +123,30 @@ impl CopiedOffset {
     }
 }
 
-/// Of a group with these own and copied offsets, and so many `late` ones in promoted topics.
-fn state(offsets: impl Iterator<Item = (Option<Offset>, Offset)>, late: usize) -> String {
-    let orders: Vec<_> = offsets
-        .map(|(own, copied)| own.map(|own| own.cmp(&copied)))
-        .collect();
-    let is_ahead = orders.contains(&Some(Ordering::Greater));
-    let state = match orders.iter().min() {
-        Some(None) => LOST,
-        Some(Some(Ordering::Less)) => RESET,
-        _ if late > 0 => LATE,
-        _ if is_ahead => return AHEAD.into(),
-        _ => EXACT,
-    };
-    format!("{state}{}", if is_ahead { ALSO_AHEAD } else { "" })
+/// How a group's offsets in this cluster differ from the source's.
+struct Comparison {
+    /// For each offset of the source. `None` if the group has none here.
+    orders: Vec<Option<Ordering>>,
+    /// The group has read a promoted topic further at the source.
+    is_late: bool,
+    /// The group has read a partition here for which the source has no offset.
+    has_own: bool,
+    knows_also_ahead: bool,
+}
+
+impl Comparison {
+    fn state(&self) -> String {
+        let is_ahead = self.has_own || self.orders.contains(&Some(Ordering::Greater));
+        let state = match self.orders.iter().min() {
+            Some(None) => LOST,
+            Some(Some(Ordering::Less)) => RESET,
+            _ if self.is_late => LATE,
+            _ if is_ahead => return AHEAD.into(),
+            _ => EXACT,
+        };
+        let is_told = is_ahead && self.knows_also_ahead;
+        format!("{state}{}", if is_told { ALSO_AHEAD } else { "" })
+    }
 }
 
 impl CopyShareOffsets {
@@ -177,9 +191,24 @@ impl CopyShareOffsets {
         }
         let waiting = self.0.of_waiting.iter().filter_map(place);
         let compared = placed.chain(waiting.filter(|one| !is_due(one)));
-        let after = compared.map(|(id, one)| (due.get(&id).or(own.get(&id)).copied(), one.offset));
-        let after = state(after, late.len());
-        (due, after)
+        let order =
+            |(id, one): (_, &CopiedOffset)| Some(due.get(&id).or(own.get(&id))?.cmp(&one.offset));
+        let after = Comparison {
+            orders: compared.map(order).collect(),
+            is_late: !late.is_empty(),
+            // A member that joins gives a share group offsets without reading.
+            has_own: false,
+            knows_also_ahead: self.0.knows_also_ahead,
+        };
+        (due, after.state())
+    }
+
+    /// The response `rejected`, with what the `planned` state has said about being ahead.
+    #[doc(hidden)]
+    pub fn with_planned(&self, rejected: String, planned: &str) -> String {
+        let is_ahead = planned == AHEAD || planned.ends_with(ALSO_AHEAD);
+        let is_told = is_ahead && self.0.knows_also_ahead;
+        rejected + if is_told { ALSO_AHEAD } else { "" }
     }
 
     pub fn rejected(code: ErrorCode) -> Result<String, String> {
@@ -216,6 +245,7 @@ impl CopyOffsets {
         let of_promoted = self.of_promoted.clone();
         let of_waiting = std::mem::take(&mut self.of_waiting);
         let stage = self.group_move;
+        let knows_also_ahead = self.knows_also_ahead;
         let link = self.link.clone();
         let named = offsets
             .iter()
@@ -249,18 +279,23 @@ impl CopyOffsets {
             None => false,
         };
         let compare = links.groups.running.query(partition, move |coordinator| {
-            let is_left_over = |(partition, own): (&TopicPartition, &OffsetAndMetadata)| {
+            let is_only_here = |(partition, _): &(&TopicPartition, &OffsetAndMetadata)| {
                 let mirror = image
                     .topic(&partition.topic)
                     .and_then(|topic| image.links().mirror(topic.id));
-                own.leader_epoch == COPIED_EPOCH
-                    && !named.contains(partition)
+                !named.contains(*partition)
                     && mirror.is_some_and(|mirror| mirror.link == link && mirror.is_read_only())
             };
-            let own = |one: &CopiedOffset| {
-                coordinator
-                    .offset(&group, &one.partition)
-                    .map(|at| at.offset)
+            let only_here = coordinator.offsets(&group).filter(is_only_here);
+            let (left_over, own): (Vec<_>, Vec<_>) =
+                only_here.partition(|(_, own)| own.leader_epoch == COPIED_EPOCH);
+            let order = |one: &CopiedOffset| {
+                Some(
+                    coordinator
+                        .offset(&group, &one.partition)?
+                        .offset
+                        .cmp(&one.offset),
+                )
             };
             let is_late = |one: &CopiedOffset| one.is_late(coordinator, &group);
             let (late, others): (Vec<_>, Vec<_>) = of_promoted.into_iter().partition(is_late);
@@ -269,8 +304,14 @@ impl CopyOffsets {
             };
             let waiting = of_waiting.iter().filter(stays);
             let all = offsets.iter().chain(&others).chain(waiting);
-            let state = state(all.map(|one| (own(one), one.offset)), late.len());
-            if state == EXACT && coordinator.offsets(&group).any(is_left_over) {
+            let comparison = Comparison {
+                orders: all.map(order).collect(),
+                is_late: !late.is_empty(),
+                has_own: own.iter().any(|(_, own)| own.offset > 0),
+                knows_also_ahead,
+            };
+            let state = comparison.state();
+            if state == EXACT && !left_over.is_empty() {
                 LEFT_OVER.into()
             } else {
                 state

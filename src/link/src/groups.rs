@@ -223,6 +223,7 @@ impl GroupPass<'_> {
             group_move: self.link.move_of(name),
             of_promoted: Vec::new(),
             of_waiting: Vec::new(),
+            knows_also_ahead: true,
         };
         let mut copied = Vec::new();
         let mut is_behind = false;

@@ -191,6 +191,31 @@ impl Readiness<'_> {
         objections
     }
 
+    /// Names the groups that have read further in this cluster, and that no promotion has named.
+    /// Consumers may move without one, so this is no objection. A trial run looks the same.
+    pub fn warning_of_readers<'g>(
+        &self,
+        groups: impl Iterator<Item = (&'g String, &'g SourceGroup)>,
+        scope: Option<&Scope>,
+    ) -> Option<String> {
+        let readers = groups.filter(|(name, group)| {
+            self.status(name).is_some_and(|one| one.is_ahead)
+                && scope.is_none_or(|scope| !scope.groups.contains(*name))
+                && group
+                    .topics()
+                    .iter()
+                    .any(|topic| self.switches(topic, scope))
+        });
+        let names: Vec<_> = readers.map(|(name, _)| name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            shortened_line(format!(
+                "{} group(s) have read further in this cluster, and keep those offsets; reset each one whose consumers have not moved yet, or they will skip records: {}",
+                names.len(),
+                names.join(", ")
+            ))
+        })
+    }
+
     fn switches(&self, topic: &str, scope: Option<&Scope>) -> bool {
         self.mirror(topic).is_some_and(Mirror::is_read_only)
             && scope.is_none_or(|scope| scope.topics.contains(topic))

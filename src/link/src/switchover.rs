@@ -38,6 +38,9 @@ pub struct PromotionPlan {
     /// If there is one, nothing was changed.
     pub objections: Vec<Objection>,
     pub accepted: Vec<Objection>,
+    /// These stop nothing.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl PromotionRequest {
@@ -181,6 +184,8 @@ impl Links {
                 (None, Err(_)) => {}
             }
         }
+        let listed = groups.iter().flatten();
+        let warnings = readiness.warning_of_readers(listed, scope.as_ref());
         let (accepted, objections): (Vec<_>, Vec<_>) = found
             .into_iter()
             .partition(|one| one.is_among(&request.accepted));
@@ -218,6 +223,7 @@ impl Links {
             groups,
             objections,
             accepted,
+            warnings: warnings.into_iter().collect(),
         })
     }
 }

@@ -136,6 +136,28 @@ async fn the_offsets_in_a_paused_mirror_are_compared() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_moved_group_that_has_returned_to_the_source_of_a_paused_mirror_is_stale() {
+    let (source, target) = linked().await;
+    post(&target, &format!("/links/promotion?name=old{GROUP}")).await;
+    shows(&target.http_address(), "/groups/0/state", "moved").await;
+    act(&target, "pause").await;
+    commit(&source, "a", 100).await;
+    assert_eq!(objections(&target, "").await[0], "stale:g");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_that_only_this_cluster_has_is_ahead() {
+    let (source, target) = linked().await;
+    filled(&source, "c", &[], 10).await;
+    wait_for_offset(&target, "c", LATEST, 10).await;
+    commit(&target, "c", 5).await;
+    assert_eq!(objections(&target, GROUP).await, ["ahead:g"]);
+    let whole = post(&target, "/links/promotion?name=old&dry_run=true").await;
+    let warning = whole["warnings"][0].as_str().unwrap();
+    assert!(warning.ends_with("will skip records: g"), "{whole}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_state_of_a_group_hides_no_other() {
     let (source, target) = linked().await;
     act(&target, "promote&topic=b").await;

@@ -283,6 +283,7 @@ pub async fn copy_share_offsets(
 ) -> Result<String, String> {
     let group = &request.group().to_owned();
     let image = services.node.quorum.image();
+    let mut planned = String::new();
     let copied = async {
         let id = group.clone();
         let query = move |c: &GroupCoordinator| c.share_partitions(&id);
@@ -304,6 +305,7 @@ pub async fn copy_share_offsets(
         }
         request.follow_except(&image, &reset);
         let (due, state) = request.plan(&image, &own);
+        planned = state;
         if !due.is_empty() {
             let results = alter(services, group, due, Author::Link)
                 .await
@@ -312,9 +314,12 @@ pub async fn copy_share_offsets(
                 .into_values()
                 .try_for_each(|result| result.map(drop))?;
         }
-        Ok(state)
+        Ok(())
     };
-    copied.await.or_else(CopyShareOffsets::rejected)
+    match copied.await {
+        Ok(()) => Ok(planned),
+        Err(code) => Ok(request.with_planned(CopyShareOffsets::rejected(code)?, &planned)),
+    }
 }
 
 /// Each new offset gets a higher state epoch, which fences a leader that still has the old state.

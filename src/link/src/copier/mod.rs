@@ -21,7 +21,7 @@ const MAX_GAP: i64 = 1 << 42;
 pub(crate) enum Fault {
     #[error("the batch at offset {0} is unusable: {1}")]
     Unusable(Offset, String),
-    #[error("the source has other records at offset {0}; it was truncated")]
+    #[error("the source has other records at offset {0}, and perhaps earlier; it was truncated")]
     Differs(Offset),
     #[error("the source has deleted the offsets {} to {} before they were copied", .0.start, .0.end - 1)]
     Lost(Range<Offset>),

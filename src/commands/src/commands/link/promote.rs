@@ -145,6 +145,9 @@ pub(super) async fn run(arguments: Promote) -> Result<(), PromoteError> {
         let waited = interruptible(&mut interrupts, "waiting for groups at the source", pause);
         waited.await.ok_or(PromoteError::Interrupted)?;
     };
+    for warning in &plan.warnings {
+        eprintln!("warning: {}", output::escaped(warning));
+    }
     if arguments.dry_run || !plan.objections.is_empty() {
         print(&plan, output.json, output::promotion)?;
         return match plan.objections.iter().find(|one| one.kind() != "unchecked") {
