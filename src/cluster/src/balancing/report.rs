@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::balancing::Layout;
 use strandline_replica::peer::{PeerError, PeerRequest};
-use strandline_types::{BrokerId, TopicIdPartition};
+use strandline_types::{BrokerEpoch, BrokerId, TopicIdPartition};
 
 use super::{Balancer, ClusterHealth, FullPool};
 
@@ -66,6 +66,9 @@ pub struct BrokerReport {
     /// The indexes of the problems that make requests of clients fail. `None` as above.
     #[n(8)]
     pub(super) outages: Option<Vec<u32>>,
+    /// Of the process that reports. `None` as above.
+    #[n(9)]
+    pub(super) broker_epoch: Option<BrokerEpoch>,
 }
 
 impl BrokerReport {
@@ -179,6 +182,7 @@ impl Balancer {
             free_bytes: free_bytes.unwrap_or(0),
             problems: Some(problems),
             outages: Some(outages),
+            broker_epoch: Some(self.node.broker_epoch()),
             evictions: self.recovery.as_ref().map(|r| r.tier.eviction.lines()),
             full_pools: self.own_full_pools(),
             ..BrokerReport::default()

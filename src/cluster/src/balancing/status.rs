@@ -266,6 +266,14 @@ impl ClusterStatus {
                 }
             };
             if let Some(report) = report {
+                // The image is from before the reports, and may have the ISRs of the previous process.
+                if report
+                    .broker_epoch
+                    .is_some_and(|epoch| epoch != broker.epoch)
+                {
+                    let problem = format!("broker {id} has just restarted, and may not be in sync");
+                    self.note(ClusterHealth::Degraded, problem);
+                }
                 for (health, problem) in report.problems_with_health() {
                     self.note(health, format!("broker {id} {problem}"));
                 }
@@ -362,11 +370,40 @@ fn state_of(image: &ClusterImage, broker: &BrokerImage) -> &'static str {
 #[cfg(test)]
 mod tests {
     use strandline_metadata::{MetadataRecord, PartitionImage};
-    use strandline_types::TopicId;
+    use strandline_types::{BrokerEpoch, TopicId};
     use uuid::Uuid;
 
     use super::*;
     use crate::balancing::report::BrokerReport;
+
+    #[test]
+    fn the_report_of_a_newer_process_does_not_confirm_the_registered_one() {
+        let mut image = ClusterImage::default();
+        let broker = BrokerImage {
+            id: BrokerId(1),
+            incarnation: Uuid::nil(),
+            epoch: BrokerEpoch(5),
+            rack: None,
+            listeners: Vec::new(),
+            log_dirs: Vec::new(),
+            fenced: false,
+            in_controlled_shutdown: false,
+        };
+        image.brokers.insert(broker.id, broker);
+        for (epoch, health) in [
+            (None, ClusterHealth::Healthy),
+            (Some(5), ClusterHealth::Healthy),
+            (Some(9), ClusterHealth::Degraded),
+        ] {
+            let report = BrokerReport {
+                broker_epoch: epoch.map(BrokerEpoch),
+                ..BrokerReport::default()
+            };
+            let mut status = ClusterStatus::default();
+            status.add_brokers(&image, &Reports::from([(BrokerId(1), Ok(report))]));
+            assert_eq!(status.health, health, "{epoch:?}");
+        }
+    }
 
     #[test]
     fn an_eligible_replica_stops_only_a_leader_that_waits_for_it() {
