@@ -159,7 +159,7 @@ async fn tokens_with_unknown_keys_do_not_flood_their_issuer_and_the_audience_of_
         ]);
         assert!(!is_admitted(&broker.address(), &bearer).await);
     }
-    expect_disconnect("InvalidAudience").await;
+    expect_disconnect("its audience is not in").await;
     assert!(asked.load(Ordering::Relaxed) <= 1 + began.elapsed().as_secs() / 10);
     serving.abort();
 }

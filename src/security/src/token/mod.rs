@@ -8,7 +8,11 @@ mod source;
 
 use std::time::{Duration, SystemTime};
 
-use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use jsonwebtoken::{Algorithm, AlgorithmFamily};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -16,18 +20,17 @@ pub use keys::TokenKeys;
 pub use place::Place;
 pub use source::{TokenRequest, TokenSource};
 
-/// Signatures by public keys. A shared secret (HS256) proves nothing: a public key could be taken for it.
-const ALGORITHMS: [Algorithm; 9] = [
-    Algorithm::RS256,
-    Algorithm::RS384,
-    Algorithm::RS512,
-    Algorithm::PS256,
-    Algorithm::PS384,
-    Algorithm::PS512,
-    Algorithm::ES256,
-    Algorithm::ES384,
-    Algorithm::EdDSA,
-];
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    /// The extensions that a recipient must understand (RFC 7515, section 4.1.11).
+    crit: Option<Vec<String>>,
+    /// Whether the payload is encoded (RFC 7797).
+    b64: Option<bool>,
+}
+
+type Claims = Map<String, Value>;
 
 /// The demands of a listener on tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,57 +70,95 @@ pub enum TokenError {
 
 impl TokenRules {
     pub fn check(&self, token: &str, keys: &TokenKeys) -> Result<Bearer, TokenError> {
-        let header = decode_header(token).map_err(|e| TokenError::Malformed(e.to_string()))?;
-        if !ALGORITHMS.contains(&header.alg) {
-            return Err(TokenError::Algorithm(header.alg));
-        }
-        let id = header.kid.as_deref();
-        let unknown = || TokenError::UnknownKey(id.unwrap_or_default().chars().take(40).collect());
-        let key = keys.find(id, header.alg).ok_or_else(unknown)?;
-        let claims = decode::<Map<String, Value>>(token, key, &self.validation(header.alg));
-        let claims = claims
-            .map_err(|e| TokenError::Refused(e.to_string()))?
-            .claims;
-        if self.audiences.is_empty() && claims.get("aud").is_some_and(|aud| !aud.is_null()) {
-            let reason = "it has an audience, and sasl.oauthbearer.expected.audience is not set";
-            return Err(TokenError::Refused(reason.into()));
-        }
+        let claims = signed_claims(token, keys)?;
+        let refused = |reason: &str| TokenError::Refused(reason.into());
+        let lifetime = self.lifetime(&claims).map_err(refused)?;
+        self.check_parties(&claims).map_err(refused)?;
         let user = claims.get(&self.subject_claim).and_then(Value::as_str);
         let user = user.filter(|user| !user.trim().is_empty());
         let user = user.ok_or_else(|| TokenError::Subject(self.subject_claim.clone()))?;
         Ok(Bearer {
             user: user.to_owned(),
-            lifetime: self.time_left(claims.get("exp").and_then(Value::as_f64)),
+            lifetime,
         })
     }
 
-    fn validation(&self, algorithm: Algorithm) -> Validation {
-        let mut validation = Validation::new(algorithm);
-        validation.leeway = self.skew.as_secs();
-        validation.validate_nbf = true;
-        validation.validate_aud = !self.audiences.is_empty();
-        if !self.audiences.is_empty() {
-            validation.set_audience(&self.audiences);
-            validation.required_spec_claims.insert("aud".into());
+    fn check_parties(&self, claims: &Claims) -> Result<(), &'static str> {
+        let names_one_of = |claim: &str, expected: &[String]| {
+            let is_expected = |named: &Value| expected.iter().any(|one| named == one);
+            match claims.get(claim) {
+                Some(Value::Array(all)) => all.iter().any(is_expected),
+                named => named.is_some_and(is_expected),
+            }
+        };
+        if self.issuer.is_some() && !names_one_of("iss", self.issuer.as_slice()) {
+            Err("its issuer is not sasl.oauthbearer.expected.issuer")
+        } else if self.audiences.is_empty() && claims.get("aud").is_some_and(|aud| !aud.is_null()) {
+            Err("it has an audience, and sasl.oauthbearer.expected.audience is not set")
+        } else if !self.audiences.is_empty() && !names_one_of("aud", &self.audiences) {
+            Err("its audience is not in sasl.oauthbearer.expected.audience")
+        } else {
+            Ok(())
         }
-        if let Some(issuer) = &self.issuer {
-            validation.set_issuer(&[issuer]);
-            validation.required_spec_claims.insert("iss".into());
-        }
-        validation
     }
 
     #[expect(
         clippy::disallowed_methods,
         reason = "a signed token names the time of its expiry"
     )]
-    fn time_left(&self, ends_at: Option<f64>) -> Duration {
+    fn lifetime(&self, claims: &Claims) -> Result<Duration, &'static str> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         let now = now.unwrap_or_default();
-        let ends_at = Duration::try_from_secs_f64(ends_at.unwrap_or_default());
-        let ends_at = ends_at.unwrap_or(Duration::MAX).saturating_add(self.skew);
-        ends_at.saturating_sub(now)
+        let time = |claim: &Value| Duration::try_from_secs_f64(claim.as_f64()?).ok();
+        if let Some(start) = claims.get("nbf").filter(|start| !start.is_null())
+            && time(start).is_none_or(|start| start > now.saturating_add(self.skew))
+        {
+            return Err("it is not valid yet");
+        }
+        let end = claims.get("exp").and_then(time);
+        let end = end.ok_or("it has no time of expiry")?;
+        let left = end.saturating_add(self.skew).checked_sub(now);
+        left.ok_or("it has expired")
     }
+}
+
+/// The claims of a token whose signature one of the keys proves.
+fn signed_claims(token: &str, keys: &TokenKeys) -> Result<Claims, TokenError> {
+    let malformed = || TokenError::Malformed("it lacks its three parts".into());
+    let (message, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
+    let (header, claims) = message.split_once('.').ok_or_else(malformed)?;
+    let Header {
+        alg,
+        kid,
+        crit,
+        b64,
+    } = decoded(header, "header")?;
+    if b64 == Some(false) || crit.is_some_and(|names| names != ["b64"] || b64.is_none()) {
+        return Err(TokenError::Malformed("it needs an extension".into()));
+    }
+    match alg.parse::<Algorithm>() {
+        // A shared secret proves nothing: a public key could be taken for it.
+        Ok(shared) if shared.family() == AlgorithmFamily::Hmac => {
+            return Err(TokenError::Algorithm(shared));
+        }
+        Err(_) if alg != keys::ES512 => {
+            return Err(TokenError::Malformed("its algorithm is unknown".into()));
+        }
+        _ => {}
+    }
+    let id = kid.as_deref();
+    let unknown = || TokenError::UnknownKey(id.unwrap_or_default().chars().take(40).collect());
+    let key = keys.find(id, &alg).ok_or_else(unknown)?;
+    if !key.verifies(&alg, message, signature) {
+        return Err(TokenError::Refused("its signature is invalid".into()));
+    }
+    decoded(claims, "payload")
+}
+
+fn decoded<T: DeserializeOwned>(part: &str, name: &str) -> Result<T, TokenError> {
+    let bytes = BASE64_URL_SAFE_NO_PAD.decode(part).ok();
+    let value = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    value.ok_or_else(|| TokenError::Malformed(format!("its {name} cannot be read")))
 }
 
 #[cfg(test)]

@@ -110,6 +110,14 @@ fn cve_2026_33557_a_token_with_anything_wrong_is_refused() {
     wrong.push(other.sign(&header, &good));
     wrong.push(issuer.sign(&json!({"alg": "ES256", "kid": "unknown"}), &good));
     wrong.push(issuer.sign(&json!({"alg": "ES384", "kid": "k"}), &good));
+    for (name, value) in [
+        ("crit", json!(["x"])),
+        ("crit", json!([])),
+        ("crit", json!(["b64"])),
+        ("b64", json!(false)),
+    ] {
+        wrong.push(issuer.sign(&json!({"alg": "ES256", name: value}), &good));
+    }
     for alg in ["none", "None", "HS256", "RS256"] {
         wrong.push(issuer.sign(&json!({"alg": alg, "kid": "k"}), &good));
     }
@@ -151,6 +159,92 @@ fn without_an_expected_audience_a_token_must_have_none() {
             "{audience}"
         );
     }
+}
+
+fn token_of(algorithm: &str, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
+    let header = encoded(json!({"alg": algorithm}).to_string());
+    let signed = format!("{header}.{}", encoded(claims(&json!({})).to_string()));
+    format!("{signed}.{}", encoded(sign(signed.as_bytes())))
+}
+
+fn is_accepted(token: &str, key: &Value) -> bool {
+    let keys = TokenKeys::parse(json!({"keys": [key]}).to_string().as_bytes());
+    rules().check(token, &keys.unwrap()).is_ok()
+}
+
+/// A number as issuers write it: strictly, padded, with a sign byte, and without leading zeros.
+fn spellings(number: &[u8]) -> [String; 4] {
+    let digits: Vec<_> = number
+        .iter()
+        .copied()
+        .skip_while(|byte| *byte == 0)
+        .collect();
+    [
+        encoded(number),
+        base64::prelude::BASE64_URL_SAFE.encode(number),
+        base64::prelude::BASE64_STANDARD.encode([&[0], number].concat()),
+        encoded(digits),
+    ]
+}
+
+#[test]
+fn an_rsa_key_may_have_a_leading_zero_and_padding() {
+    use aws_lc_rs::{rsa, signature};
+    let pair = rsa::KeyPair::generate(rsa::KeySize::Rsa2048).unwrap();
+    let token = token_of("RS256", |message| {
+        let mut signed = vec![0; pair.public_modulus_len()];
+        let random = SystemRandom::new();
+        pair.sign(&signature::RSA_PKCS1_SHA256, &random, message, &mut signed)
+            .unwrap();
+        signed
+    });
+    let modulus = pair.public_key().modulus();
+    for n in spellings(modulus.big_endian_without_leading_zero()) {
+        let key = json!({"kty": "RSA", "n": n, "e": "AAEAAQ=="});
+        assert!(is_accepted(&token, &key), "{key}");
+        let other = json!({"kty": "RSA", "n": n, "e": "AQAB", "alg": "RS512"});
+        assert!(!is_accepted(&token, &other));
+    }
+}
+
+#[test]
+fn each_curve_proves_the_tokens_of_its_own_key() {
+    use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING};
+    for (algorithm, curve, signing) in [
+        ("ES256", "P-256", &ECDSA_P256_SHA256_FIXED_SIGNING),
+        ("ES384", "P-384", &ECDSA_P384_SHA384_FIXED_SIGNING),
+        ("ES512", "P-521", &ECDSA_P521_SHA512_FIXED_SIGNING),
+    ] {
+        let token_by = |pair: &EcdsaKeyPair| {
+            token_of(algorithm, |message| {
+                let signature = pair.sign(&SystemRandom::new(), message);
+                signature.unwrap().as_ref().to_vec()
+            })
+        };
+        let mut pairs = std::iter::repeat_with(|| EcdsaKeyPair::generate(signing).unwrap());
+        let forged = token_by(&pairs.next().unwrap());
+        let pair = pairs
+            .find(|pair| pair.public_key().as_ref()[1] == 0)
+            .unwrap();
+        let point = &pair.public_key().as_ref()[1..];
+        let (x, y) = point.split_at(point.len() / 2);
+        for (x, y) in spellings(x).into_iter().zip(spellings(y)) {
+            let key = json!({"kty": "EC", "crv": curve, "x": x, "y": y, "alg": algorithm});
+            assert!(is_accepted(&token_by(&pair), &key), "{key}");
+            assert!(!is_accepted(&forged, &key), "{key}");
+        }
+    }
+}
+
+#[test]
+fn an_edwards_key_proves_a_token() {
+    let pair = aws_lc_rs::signature::Ed25519KeyPair::generate().unwrap();
+    let token = token_of("EdDSA", |message| pair.sign(message).as_ref().to_vec());
+    let x = base64::prelude::BASE64_URL_SAFE.encode(pair.public_key());
+    assert!(is_accepted(
+        &token,
+        &json!({"kty": "OKP", "crv": "Ed25519", "x": x})
+    ));
 }
 
 #[test]
