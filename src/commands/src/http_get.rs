@@ -19,7 +19,7 @@ use strandline_tools::{Failure, client_options};
 const CONNECT: Duration = Duration::from_secs(15);
 
 /// For a page that the broker makes from its memory, the connection included.
-const RESPONSE: Duration = Duration::from_secs(20);
+pub(crate) const RESPONSE: Duration = Duration::from_secs(20);
 
 /// For the choice between several brokers.
 const PROBE: Duration = Duration::from_secs(3);
@@ -97,7 +97,11 @@ impl Pages {
             if addresses.peek().is_none() && unavailable.is_none() {
                 return address;
             }
-            if self.get_within(PROBE, address, "/livez").await.is_ok() {
+            if self
+                .send_within(PROBE, "GET", address, "/livez")
+                .await
+                .is_ok()
+            {
                 if self.unavailability(address).await.is_none() {
                     return address;
                 }
@@ -109,7 +113,9 @@ impl Pages {
 
     /// The reason, if the process responds with 503, as a broker does while it opens its logs.
     pub(crate) async fn unavailability(&self, address: &str) -> Option<String> {
-        let response = self.get_within(PROBE, address, "/cluster/operations").await;
+        let response = self
+            .send_within(PROBE, "GET", address, "/cluster/operations")
+            .await;
         let (_, body) = response.ok().filter(|(status, _)| *status == 503)?;
         let reason = text_field(&body, "reason").unwrap_or(body);
         Some(format!("{address}: {reason}"))
@@ -132,7 +138,7 @@ impl Pages {
 
     pub(crate) async fn cluster_id(&self, address: &str) -> Option<String> {
         let response = self
-            .get_within(CLUSTER_ID, address, "/cluster/status")
+            .send_within(CLUSTER_ID, "GET", address, "/cluster/status")
             .await;
         text_field(&response.ok()?.1, "cluster_id")
     }
@@ -191,16 +197,17 @@ impl Pages {
 
     /// Status and body of a page.
     pub async fn get(&self, address: &str, path: &str) -> Result<(u16, String), String> {
-        self.get_within(RESPONSE, address, path).await
+        self.send_within(RESPONSE, "GET", address, path).await
     }
 
-    async fn get_within(
+    pub(crate) async fn send_within(
         &self,
         limit: Duration,
+        method: &str,
         address: &str,
         path: &str,
     ) -> Result<(u16, String), String> {
-        let response = tokio::time::timeout(limit, self.send("GET", address, path)).await;
+        let response = tokio::time::timeout(limit, self.send(method, address, path)).await;
         response.map_err(|_| format!("{address}: no response within {limit:?}"))?
     }
 
@@ -367,8 +374,12 @@ mod tests {
             http: Some(silent.local_addr().unwrap().to_string()),
             command_config: None,
         };
-        let response =
-            pages.get_within(Duration::from_millis(100), pages.first_address(), "/readyz");
+        let response = pages.send_within(
+            Duration::from_millis(100),
+            "GET",
+            pages.first_address(),
+            "/readyz",
+        );
         let expected = format!("{}: no response within 100ms", pages.first_address());
         assert_eq!(response.await, Err(expected.clone()));
         let probing = pages.probe_until_silent(Duration::from_millis(100), pages.first_address());

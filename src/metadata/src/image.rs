@@ -4,60 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use minicbor::{Decode, Encode};
 use strandline_types::{
-    BrokerEpoch, BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentId,
-    RemoteLogSegmentMetadata, RemoteLogSegmentState, TopicId, TopicIdPartition,
+    BrokerId, LeaderEpoch, ObjectName, PartitionId, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    RemoteLogSegmentState, TopicId, TopicIdPartition,
 };
-use uuid::Uuid;
 
 use crate::SegmentBundle;
 use crate::balancing::BalancingImage;
+pub(crate) use crate::broker_image::BrokerImage;
 use crate::config::TIER_KEY;
 pub use crate::partition_image::PartitionImage;
 use crate::prefix_image::PrefixImage;
 use crate::quota::{QuotaRate, Quotas};
-use crate::record::{ConfigResource, Listener, MetadataRecord};
+use crate::record::{ConfigResource, MetadataRecord};
 use crate::recovery::RecoveryImage;
 pub use crate::remote_log_image::{RemoteLogImage, TieringState};
 use crate::restored::UnplacedTopics;
 use crate::security::SecurityImage;
-
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct BrokerImage {
-    #[n(0)]
-    pub id: BrokerId,
-    #[cbor(n(1), with = "strandline_types::cbor::uuid")]
-    pub incarnation: Uuid,
-    #[n(2)]
-    pub epoch: BrokerEpoch,
-    #[n(3)]
-    pub rack: Option<String>,
-    #[n(4)]
-    pub listeners: Vec<Listener>,
-    #[cbor(n(5), with = "strandline_types::cbor::uuids")]
-    pub log_dirs: Vec<Uuid>,
-    /// A fenced broker leads nothing and is shown to no client: it was silent for too long, or has not yet caught up
-    /// with the metadata.
-    #[n(6)]
-    pub fenced: bool,
-    /// On its way out: it gets no leaderships and no place in an ISR any more.
-    #[n(7)]
-    pub in_controlled_shutdown: bool,
-}
-
-impl BrokerImage {
-    /// `host:port` of a listener.
-    pub fn address(&self, listener: &str) -> Option<String> {
-        let found = self.listeners.iter().find(|l| l.name == listener)?;
-        Some(format!("{}:{}", found.host, found.port))
-    }
-
-    /// Whether it may lead and join in-sync sets.
-    pub fn is_active(&self) -> bool {
-        !self.fenced && !self.in_controlled_shutdown
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
@@ -125,6 +88,7 @@ pub struct ClusterImage {
     pub(crate) recovery: Arc<RecoveryImage>,
     balancing: Arc<BalancingImage>,
     pub(crate) cordoned: std::collections::BTreeSet<BrokerId>,
+    pub(crate) stop_leases: std::collections::BTreeMap<BrokerId, crate::StopLease>,
     pub(crate) links: crate::link::LinkImage,
     shared_objects: Arc<SharedObjects>,
     pub(crate) bundles: OrdMap<RemoteLogSegmentId, SegmentBundle>,

@@ -4,6 +4,7 @@
 //! durable between the two. Nothing here knows a clock, a socket or a random number: callers bring them.
 
 pub mod balancing;
+mod broker_image;
 mod bundles;
 mod changes;
 mod compaction;
@@ -26,18 +27,18 @@ mod remote_log_image;
 mod restored;
 mod security;
 mod snapshot;
+mod stop_leases;
 mod superset;
 mod unclean_elections;
 
 /// The name of the quorum's log: of its topic for Kafka's tools, and of its directory.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
+pub use broker_image::BrokerImage;
 pub use bundles::{BundleState, SegmentBundle};
 pub use compaction::{CompactionFence, CompactionState, TombstoneExpiry};
 pub use first_start::{FIRST_START, FirstStart};
-pub use image::{
-    BrokerImage, ClusterImage, PartitionImage, RemoteLogImage, TieringState, TopicImage,
-};
+pub use image::{ClusterImage, PartitionImage, RemoteLogImage, TieringState, TopicImage};
 pub use record::{
     ConfigResource, Listener, MetadataRecord, RecordBatchError, decode_records, encode_records,
 };
@@ -46,4 +47,6 @@ pub use security::SecurityImage;
 pub use snapshot::{append_records, decode_image, encode_image, snapshot_of};
 
 pub use eviction::Eviction;
+#[doc(hidden)]
+pub use stop_leases::StopLease;
 pub use superset::{ClusterRecord, CommandExtension, ControllerCommand, RecordExtension};

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
-use strandline_types::{BrokerEpoch, BrokerId, TopicId, TopicIdPartition};
+use strandline_types::{BrokerEpoch, BrokerId, TimestampMs, TopicId, TopicIdPartition};
 
 use crate::ClusterImage;
-use crate::Eviction;
 use crate::controller::Command;
 use crate::features::{LEVEL_4, LEVEL_5};
 use crate::link::{Link, LinkCommand, Mirror, Truncations};
 use crate::record::MetadataRecord;
 use crate::recovery::{Activity, IdleMark, UnsavedTopic};
+use crate::{Eviction, StopLease};
 
 /// The frozen types have lower variant numbers.
 const FIRST_EXTENSION: u32 = 64;
@@ -51,6 +51,12 @@ pub enum RecordExtension {
     #[n(73)]
     #[doc(hidden)]
     Truncations(#[n(0)] Truncations),
+    #[n(74)]
+    #[doc(hidden)]
+    StopLease(#[n(0)] StopLease),
+    #[n(75)]
+    #[doc(hidden)]
+    StopLeaseEnded(#[n(0)] BrokerId),
     // Number 255 is taken by restore points, for the reference to their base.
 }
 
@@ -85,6 +91,13 @@ pub enum CommandExtension {
     ForgetUnsavedTopics(#[n(0)] Vec<TopicId>),
     #[n(71)]
     Link(#[n(0)] Box<LinkCommand>),
+    /// With the present time.
+    #[n(72)]
+    #[doc(hidden)]
+    TakeStopLease(#[n(0)] StopLease, #[n(1)] TimestampMs),
+    #[n(73)]
+    #[doc(hidden)]
+    EndStopLease(#[n(0)] StopLease),
 }
 
 impl ClusterRecord {
@@ -94,7 +107,11 @@ impl ClusterRecord {
             Self::Base(record) => record.level(),
             Self::Extension(RecordExtension::Link(link)) => link.level(),
             Self::Extension(RecordExtension::Mirror(mirror)) => mirror.level(),
-            Self::Extension(RecordExtension::Truncations(_)) => LEVEL_5,
+            Self::Extension(
+                RecordExtension::Truncations(_)
+                | RecordExtension::StopLease(_)
+                | RecordExtension::StopLeaseEnded(_),
+            ) => LEVEL_5,
             Self::Extension(
                 RecordExtension::Cordoned(_)
                 | RecordExtension::Uncordoned(_)
@@ -121,7 +138,9 @@ impl ClusterRecord {
                 | RecordExtension::Link(_)
                 | RecordExtension::RemoveLink(_)
                 | RecordExtension::Mirror(_)
-                | RecordExtension::Truncations(_),
+                | RecordExtension::Truncations(_)
+                | RecordExtension::StopLease(_)
+                | RecordExtension::StopLeaseEnded(_),
             ) => None,
         }
     }
@@ -164,6 +183,12 @@ impl ClusterImage {
             ClusterRecord::Extension(RecordExtension::Truncations(all)) => {
                 self.links.truncations.insert(all.partition, all);
             }
+            ClusterRecord::Extension(RecordExtension::StopLease(lease)) => {
+                self.stop_leases.insert(lease.node, lease);
+            }
+            ClusterRecord::Extension(RecordExtension::StopLeaseEnded(node)) => {
+                self.stop_leases.remove(&node);
+            }
         }
     }
 
@@ -189,7 +214,9 @@ impl ClusterImage {
             .filter_map(|log| log.eviction)
             .map(RecordExtension::Eviction);
         let activity = self.recovery.activity.values().copied();
+        let leases = self.stop_leases.values().copied();
         let extensions = cordoned
+            .chain(leases.map(RecordExtension::StopLease))
             .chain(evictions)
             .chain(self.links.records())
             .chain(activity.map(RecordExtension::Activity))

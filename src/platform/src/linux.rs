@@ -115,6 +115,17 @@ pub fn process_usage() -> Option<ProcessUsage> {
     })
 }
 
+/// The bytes that this process has read from block devices, and written to them.
+#[doc(hidden)]
+pub fn disk_traffic() -> Option<(u64, u64)> {
+    let counters = std::fs::read_to_string("/proc/self/io").ok()?;
+    let field = |name| {
+        let value = counters.lines().find_map(|line| line.strip_prefix(name))?;
+        value.trim().parse().ok()
+    };
+    field("read_bytes:").zip(field("write_bytes:"))
+}
+
 pub fn open_file_descriptors() -> Option<usize> {
     Some(std::fs::read_dir("/proc/self/fd").ok()?.count())
 }

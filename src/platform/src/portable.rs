@@ -134,6 +134,11 @@ pub fn process_usage() -> Option<ProcessUsage> {
     None
 }
 
+#[doc(hidden)]
+pub fn disk_traffic() -> Option<(u64, u64)> {
+    None
+}
+
 pub fn open_file_descriptors() -> Option<usize> {
     Some(fs::read_dir("/dev/fd").ok()?.count())
 }

@@ -48,6 +48,10 @@ macro_rules! expectations {
                 process_usage().is_some_and(|u| u.resident_bytes > 0.0),
                 is_linux
             );
+            assert_eq!(
+                disk_traffic().is_some(),
+                is_linux && std::fs::exists("/proc/self/io").unwrap()
+            );
             assert_eq!(abstract_socket("name").is_ok(), is_linux);
             assert_eq!(set_thread_nice(19).is_ok(), is_linux);
             forbid_memory_access().unwrap();

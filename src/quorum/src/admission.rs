@@ -120,6 +120,7 @@ impl Node {
                     Some(address),
                     handler,
                     refused,
+                    self.counters.clone(),
                 );
                 spawn(async move {
                     let watching = self.watch(&connection, &remote);

@@ -25,6 +25,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::limits::MAX_FRAME_BYTES;
 use crate::rpc::{Request, Response};
 use crate::runtime::spawn;
+use crate::statistics::{QuorumCounters, add};
 
 /// The first bytes of each side, after TLS and SASL.
 pub const PREFACE: &[u8; 8] = b"STRLINE2";
@@ -107,6 +108,7 @@ pub(crate) struct Connection {
     /// The round trip of the last request to which the peer responds without waiting.
     round_trip_us: Arc<AtomicU64>,
     frames_received: Arc<AtomicU64>,
+    counters: Arc<QuorumCounters>,
 }
 
 /// Forgets a call when it ends, also when its caller is cancelled.
@@ -128,8 +130,9 @@ impl Connection {
         peer: Option<SocketAddr>,
         handler: Handler,
         closed_log: Arc<ClosedConnectionLog>,
+        counters: Arc<QuorumCounters>,
     ) -> Self {
-        Self::start_expecting(PREFACE, stream, peer, handler, closed_log)
+        Self::start_expecting(PREFACE, stream, peer, handler, closed_log, counters)
     }
 
     /// The same on a connection whose peer's preface has been read.
@@ -138,8 +141,9 @@ impl Connection {
         peer: Option<SocketAddr>,
         handler: Handler,
         closed_log: Arc<ClosedConnectionLog>,
+        counters: Arc<QuorumCounters>,
     ) -> Self {
-        Self::start_expecting(&[], stream, peer, handler, closed_log)
+        Self::start_expecting(&[], stream, peer, handler, closed_log, counters)
     }
 
     fn start_expecting(
@@ -148,6 +152,7 @@ impl Connection {
         peer: Option<SocketAddr>,
         handler: Handler,
         closed_log: Arc<ClosedConnectionLog>,
+        counters: Arc<QuorumCounters>,
     ) -> Self {
         let (reader, writer) = stream.into_split();
         let (outgoing, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
@@ -160,6 +165,7 @@ impl Connection {
             controller_permits: Arc::new(Semaphore::new(MAX_CONTROLLER_REQUESTS)),
             round_trip_us: Arc::default(),
             frames_received: Arc::default(),
+            counters: counters.clone(),
         };
         let log_end = move |result: io::Result<()>| match result {
             Ok(()) => {}
@@ -175,7 +181,7 @@ impl Connection {
         spawn(async move {
             log_write_end(
                 closed
-                    .run_until_cancelled(write(writer, queue))
+                    .run_until_cancelled(write(writer, queue, &counters))
                     .await
                     .unwrap_or(Ok(())),
             );
@@ -254,6 +260,7 @@ impl Connection {
             .run_until_cancelled(self.outgoing.send(frame))
             .await;
         let result = if matches!(sent, Some(Ok(()))) {
+            add(&self.counters.sent_requests, 1);
             match self
                 .closed
                 .run_until_cancelled(tokio::time::timeout(limit, receiver))
@@ -281,10 +288,11 @@ impl Connection {
         }
         let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT_REQUESTS));
         loop {
-            let frame = read_frame(&mut reader).await?;
+            let frame = read_frame(&mut reader, &self.counters).await?;
             self.frames_received.fetch_add(1, Ordering::Relaxed);
             match frame {
                 Frame::Response(id, response) => {
+                    add(&self.counters.received_responses, 1);
                     let waiting = self.waiting.lock().remove(&id);
                     if let Some(waiting) = waiting {
                         let _ = waiting.send(response);
@@ -366,17 +374,25 @@ fn decode(bytes: &[u8]) -> Result<Frame, minicbor::decode::Error> {
     }
 }
 
-async fn write(mut writer: WriteHalf, mut queue: mpsc::Receiver<Vec<u8>>) -> io::Result<()> {
+async fn write(
+    mut writer: WriteHalf,
+    mut queue: mpsc::Receiver<Vec<u8>>,
+    counters: &QuorumCounters,
+) -> io::Result<()> {
     writer.write_all(PREFACE).await?;
     writer.flush().await?;
     while let Some(frame) = queue.recv().await {
         writer.write_all(&frame).await?;
+        add(&counters.sent_bytes, frame.len());
         writer.flush().await?;
     }
     Ok(())
 }
 
-async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
+async fn read_frame(
+    reader: &mut (impl AsyncRead + Unpin),
+    counters: &QuorumCounters,
+) -> io::Result<Frame> {
     let length = reader.read_u32_le().await? as usize;
     if length > MAX_FRAME_BYTES {
         return Err(invalid("a frame is too large"));
@@ -386,6 +402,7 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> 
     if read < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
+    add(&counters.received_bytes, length.saturating_add(4));
     decode(&bytes).map_err(invalid)
 }
 

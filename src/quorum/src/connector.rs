@@ -240,7 +240,13 @@ impl Node {
                 )
             })?;
         let refused = self.closed_connection_log.clone();
-        let connection = Connection::start(secured.stream, peer, self.outbound_handler(), refused);
+        let connection = Connection::start(
+            secured.stream,
+            peer,
+            self.outbound_handler(),
+            refused,
+            self.counters.clone(),
+        );
         let closing = connection.close_on_drop();
         let other = self.handshake(&connection, address, wanted).await?;
         closing.disarm();

@@ -19,6 +19,7 @@
 //! | `runtime`, `election_gate`, `timers` | adapt openraft to slow disks and networks |
 //! | `check_quorum` | decides whether reports still name the leader |
 //! | `log_store`, `state_machine`, `recovery` | the log; the image and its snapshot; opens both at a start |
+//! | `statistics` | the counters and the state that the metrics show |
 //! | `read_index` | confirms that the image is current |
 //! | `migration`, `bootstrap` | converts the files of release 9169f6b; writes those of a restored cluster |
 
@@ -53,6 +54,7 @@ mod released;
 mod rpc;
 mod runtime;
 mod state_machine;
+mod statistics;
 mod storage_file;
 #[cfg(test)]
 mod tests;
@@ -79,3 +81,5 @@ pub use released::{LinkAccess, LinkGuard, LinkPeer, SIGN_OF_LIFE, SecuredLink, V
 #[doc(hidden)]
 pub use rpc::VoterChangeError;
 pub use rpc::{MemberProgress, QuorumDescription, VoterChange};
+#[doc(hidden)]
+pub use statistics::{QuorumCounters, RaftState};

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use openraft::ServerState;
-use strandline_metadata::ControllerCommand;
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide_command};
 use strandline_metadata::{ClusterImage, ConfigResource, features};
+use strandline_metadata::{CommandExtension, ControllerCommand};
 use strandline_types::BrokerId;
 use strandline_types::sync::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Notify, watch};
@@ -33,6 +33,7 @@ use crate::rpc::{
     SubmitFailure,
 };
 use crate::runtime::spawn;
+use crate::statistics::{QuorumCounters, add};
 use crate::timers::{STALLED_WRITE, SharedGate};
 use crate::types::{Applied, Member, NodeId, Proposal, Raft};
 
@@ -99,6 +100,7 @@ pub(crate) struct Node {
     /// Tracks whether controllers reject this process.
     pub rejections: Rejections,
     pub closed_connection_log: Arc<ClosedConnectionLog>,
+    pub counters: Arc<QuorumCounters>,
     /// The log directories belong to a cluster, although the metadata directory is new. No quorum
     /// is initialized with this process.
     pub was_member: bool,
@@ -131,6 +133,17 @@ impl Node {
         let (place, _) = duplicates
             .find(|(_, hello)| !hello.as_ref().is_some_and(|h| self.is_unidentified(h)))?;
         Some(duplicate_node_id(node_id, &place))
+    }
+
+    /// Of the process that has this `node.id` now. Nil if none was heard.
+    fn incarnation_of(&self, node_id: i32) -> Uuid {
+        if node_id == self.member.node_id {
+            return self.incarnation;
+        }
+        let presences = self.peers.presences();
+        presences
+            .newest(node_id)
+            .map_or(Uuid::nil(), |newest| newest.incarnation)
     }
 
     pub fn hello(&self) -> Hello {
@@ -168,7 +181,10 @@ impl Node {
                         .then(|| self.directory.display().to_string()),
                 }
             }
-            Request::Append(data) => self.handle_append(data).await,
+            Request::Append(data) => {
+                add(&self.counters.received_entries, data.entry_count());
+                self.handle_append(data).await
+            }
             Request::Vote(data) => self.handle_vote(data).await,
             Request::Snapshot(data) => self.handle_snapshot(data).await,
             Request::Join(id, member) => {
@@ -280,7 +296,7 @@ impl Node {
     pub async fn decide_in_term(
         &self,
         term: Option<u64>,
-        command: ControllerCommand,
+        mut command: ControllerCommand,
     ) -> Result<Committed, SubmitFailure> {
         let _guard = self.decision_lock.lock().await;
         let current = self.wait_until_active().await?;
@@ -311,6 +327,11 @@ impl Node {
         if let ControllerCommand::Base(Command::UpdateFeatures { .. }) = &command {
             Arc::make_mut(&mut context).members = self.members();
         }
+        if let ControllerCommand::Extension(CommandExtension::TakeStopLease(lease, _)) =
+            &mut command
+        {
+            lease.incarnation = self.incarnation_of(lease.node.0);
+        }
         let decision = decide_command(&image, &context, command).map_err(SubmitFailure::Refused)?;
         let mut index = image.applied_index;
         if !decision.records.is_empty() {
@@ -319,6 +340,7 @@ impl Node {
                 return Err(too_large());
             }
             let unknown = |e: &dyn std::fmt::Display| SubmitFailure::Unknown(e.to_string());
+            let began = Instant::now();
             let writing = self.raft.client_write(proposal);
             let written = tokio::time::timeout(COMMIT_TIMEOUT, writing)
                 .await
@@ -327,6 +349,7 @@ impl Node {
             if written.data == Applied::Stale {
                 return Err(SubmitFailure::NotLeader);
             }
+            self.count_commit(&image, &decision.records, began.elapsed());
             index = written.log_id.index;
         }
         Ok(Committed {

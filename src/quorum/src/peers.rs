@@ -365,6 +365,7 @@ mod tests {
                 Some(peer),
                 Arc::new(handler),
                 refused,
+                Arc::default(),
             );
             (connection, outbound)
         };

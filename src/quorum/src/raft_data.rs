@@ -188,6 +188,12 @@ pub(crate) struct AppendRequestData {
     committed: Option<LogIdData>,
 }
 
+impl AppendRequestData {
+    pub fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+}
+
 impl From<AppendEntriesRequest<TypeConfig>> for AppendRequestData {
     fn from(request: AppendEntriesRequest<TypeConfig>) -> Self {
         Self {

@@ -91,7 +91,7 @@ async fn every_metric_of_the_dashboards_and_alerts_is_in_a_scrape() {
     assert!(refused.is_err(), "there is no such partition");
 
     let page = broker.http_get("/metrics").await;
-    let lag = r#"kafka_consumergroup_lag{group="c",topic="t",partition="0"} 600"#;
+    let lag = r#"kafka_consumergroup_lag{group="c",topic="t",partition="0",consumergroup="c"} 600"#;
     assert!(page.contains(lag), "the group is in the cold tier: {page}");
     let samples = page.lines().filter(|l| !l.starts_with('#'));
     let mut served: BTreeSet<&str> = samples.filter_map(|l| l.split(['{', ' ']).next()).collect();
@@ -162,7 +162,7 @@ async fn one_broker_tells_the_lag_of_a_group_wherever_its_partitions_are_led() {
         }
         told.sort();
         let of = |partition: i32, lag: i32| {
-            format!(r#"{{group="g",topic="t",partition="{partition}"}} {lag}"#)
+            format!(r#"{{group="g",topic="t",partition="{partition}",consumergroup="g"}} {lag}"#)
         };
         (told == [of(0, 0), of(1, 1), of(2, 0)]).then_some(())
     })

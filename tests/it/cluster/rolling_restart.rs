@@ -1,8 +1,9 @@
-//! Restarts that wait for `/cluster/can-stop`.
+//! Restarts that wait for `/cluster/can-stop`, and the leases of stops.
 
 use strandline_broker::operations::StopVerdict;
 use strandline_tests::numbered::{expected, read, send};
 use strandline_tests::{TestCluster, eventually};
+use strandline_types::BrokerId;
 
 use super::balancing::succeed;
 
@@ -40,5 +41,81 @@ async fn each_node_may_stop_only_when_the_one_before_is_back_in_sync() {
         cluster.resume(id).await;
     }
     assert_eq!(read(&cluster, "t").await, expected(0..300));
+    cluster.stop_all().await;
+}
+
+async fn lease(cluster: &TestCluster, id: i32, duration_ms: u64) -> StopVerdict {
+    let route = format!("POST /cluster/stop-lease?node={id}&duration_ms={duration_ms}");
+    succeed(cluster, &route).await
+}
+
+async fn gets_lease(cluster: &TestCluster, id: i32, duration_ms: u64) {
+    eventually("the node gets the lease", || async {
+        lease(cluster, id, duration_ms)
+            .await
+            .has_lease
+            .then_some(())
+    })
+    .await;
+}
+
+const HOUR_MS: u64 = 3_600_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_three_nodes_that_ask_together_one_at_a_time_gets_the_lease() {
+    let mut cluster = TestCluster::start(3, &[]).await;
+    cluster
+        .create_in_sync("t", &[("min.insync.replicas", "2")])
+        .await;
+    let mut waiting = vec![1, 2, 3];
+    for round in 0..3 {
+        let holders = eventually("a node gets the lease", || async {
+            let asked = waiting.iter().map(|id| lease(&cluster, *id, HOUR_MS));
+            let mut verdicts = futures::future::join_all(asked).await;
+            verdicts.retain(|verdict| verdict.can_stop);
+            (!verdicts.is_empty()).then_some(verdicts)
+        })
+        .await;
+        assert!(holders.len() == 1 && holders[0].has_lease, "{holders:?}");
+        let id = holders[0].node;
+        let obstacles = verdict(&cluster, id % 3 + 1).await.obstacles;
+        let named = format!("node {id} has the lease");
+        assert!(
+            obstacles.iter().any(|one| one.starts_with(&named)),
+            "{obstacles:?}"
+        );
+        cluster.stop(id).await;
+        send(&cluster, "t", round * 100..(round + 1) * 100).await;
+        cluster.resume(id).await;
+        waiting.retain(|other| *other != id);
+    }
+    assert_eq!(read(&cluster, "t").await, expected(0..300));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_outlasts_an_election_and_ends_by_a_release_its_expiry_or_a_restart() {
+    let mut cluster = TestCluster::start_apart(3, &[]).await;
+    let controller = cluster.quorum(1).leader().0;
+    gets_lease(&cluster, 1, HOUR_MS).await;
+    // A broker's lease does not hold up a controller.
+    gets_lease(&cluster, controller, HOUR_MS).await;
+    cluster.stop(controller).await;
+    cluster.resume(controller).await;
+    eventually("the controller ends its lease", || async {
+        let lease = cluster.quorum(1).image().stop_lease(BrokerId(controller));
+        lease.is_none().then_some(())
+    })
+    .await;
+    let refused = lease(&cluster, 2, HOUR_MS).await;
+    assert!(
+        refused.obstacles.concat().contains("node 1 has the lease"),
+        "{refused:?}"
+    );
+
+    let released: serde_json::Value = succeed(&cluster, "DELETE /cluster/stop-lease?node=1").await;
+    assert_eq!(released["had_lease"], true);
+    gets_lease(&cluster, 2, 500).await;
+    gets_lease(&cluster, 1, HOUR_MS).await;
     cluster.stop_all().await;
 }

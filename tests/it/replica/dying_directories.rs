@@ -121,6 +121,7 @@ async fn a_leader_loses_its_directory(fault: Fault) {
     let metrics = cluster.http_get(before.leader, "/metrics").await;
     let gauge = format!("strandline_log_dir_offline{{dir=\"{name}\"}} 1");
     assert!(metrics.contains(&gauge), "{metrics}");
+    assert!(metrics.contains("\nkafka_log_logmanager_offlinelogdirectorycount 1\n"));
     cluster.stop(before.leader).await;
     fault.undo(&home);
     cluster.resume(before.leader).await;

@@ -149,6 +149,10 @@ async fn fetch(call: &Call, mut request: FetchRequest, number: u64) -> Answer {
             _ => topics.push((topic, vec![response])),
         }
     }
+    for (topic, partitions) in &topics {
+        let counts = &call.services.node.metrics.topic_requests;
+        counts.fetched(topic, partitions.iter().map(|one| one.error));
+    }
     // Followers have throttles of their own.
     let wait = if request.replica_id < 0 {
         let quotas = &call.services.quotas;

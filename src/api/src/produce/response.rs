@@ -65,6 +65,8 @@ pub(super) async fn respond(
                 .count_error(call.key, partition.error.code());
             partitions.push(partition);
         }
+        let counts = &call.services.node.metrics.topic_requests;
+        counts.produced(&topic, partitions.iter().map(|one| one.error));
         response.topics.push((topic, partitions));
     }
     let wait = throttled.max(call.spend_time());

@@ -12,7 +12,7 @@ mod releases;
 use std::sync::Arc;
 
 pub(crate) use audit::{flush_audit, write_audit};
-pub(crate) use readiness::restore_warning;
+pub(crate) use readiness::{out_of_sync, restore_warning};
 pub use releases::{MemberRelease, UpgradeStatus};
 
 use strandline_api::RequestHandler;

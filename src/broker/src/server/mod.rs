@@ -13,6 +13,7 @@ mod process;
 mod quorum_options;
 mod start_check;
 mod start_error;
+mod stop_lease;
 mod wiring;
 
 pub use process::Server;

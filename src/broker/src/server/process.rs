@@ -21,6 +21,7 @@ use strandline_node::security::{
 use strandline_node::tasks::TaskRunner;
 use strandline_quorum::Quorum;
 use strandline_replica::partition::{LogDirs, ReservedSpace, UntouchedLogDirs};
+use strandline_types::BrokerId;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -35,6 +36,7 @@ use crate::server::metadata_place::{MetadataPlace, note_cluster_id};
 use crate::server::quorum_options::quorum_options;
 use crate::server::start_check::Prepared;
 use crate::server::start_error::StartError;
+use crate::server::stop_lease::Successor;
 use strandline_cluster::membership::{controller, watch_metadata_disk};
 use strandline_remote::cluster_of;
 
@@ -227,6 +229,13 @@ impl Start<'_> {
                 controller::run(quorum.clone(), file.clone(), stop)
             });
         }
+        let successor = Successor {
+            node: BrokerId(settings.node_id),
+            incarnation,
+            is_broker: settings.roles.broker,
+        };
+        let ending = successor.end_earlier_leases(quorum.clone());
+        self.tasks.spawn_until_stop("stop-lease", ending);
         let Some(log_dirs) = log_dirs else {
             let loading = await_users(quorum.clone(), self.pages.clone());
             self.tasks.spawn_until_stop("users", loading);

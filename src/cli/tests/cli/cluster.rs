@@ -74,6 +74,21 @@ fn a_broker_is_added_missed_and_decommissioned() {
     let (code, text) = cluster(&["can-stop", "1", "--wait", "--timeout", "30"]);
     assert!(code == 2 && text.contains("30s or 30ms"), "{text}");
 
+    for (words, status, printed) in [
+        ("2 --wait --lease", 0, "The node has the lease"),
+        ("1 --lease", 3, "node 2 has the lease to stop"),
+        ("2 --lease --lease-time 2d", 1, "between 1 ms and 24 hours"),
+        ("2 --release", 0, "The lease of node 2 has ended."),
+        ("2 --release", 0, "Node 2 has no lease."),
+    ] {
+        let words: Vec<_> = ["can-stop"].into_iter().chain(words.split(' ')).collect();
+        let (code, text) = cluster(&words);
+        assert!(
+            code == status && text.contains(printed),
+            "{words:?}: {text}"
+        );
+    }
+
     let (code, text) = cluster(&["decommission", "1"]);
     assert!(code == 1 && text.contains("would have no voter"), "{text}");
     let (code, text) = cluster(&["decommission", "2"]);
@@ -128,7 +143,7 @@ fn a_pod_waits_through_a_dns_outage_but_not_after_an_uninstall() {
         ("sleep", "exec /bin/sleep 0.01"),
         (
             "strandline",
-            "[ -e failed ] && touch waits && exec /bin/sleep 600; touch failed; exit 1",
+            "[ $3 = --help ] && exit; [ -e failed ] && touch waits && exec /bin/sleep 600; touch failed; exit 1",
         ),
     ] {
         let path = node.path("bin").join(program);

@@ -12,6 +12,7 @@
 //! | `full_pools` | the pools that are full, and their largest users |
 //! | `stores` | the object stores that fail, and the outage that each disk can last |
 //! | `stop_check` | whether a node can stop now |
+//! | `stop_lease` | the lease that lets one node of a role stop at a time |
 //! | `voters` | whether the quorum can lose a voter |
 
 mod driver;
@@ -22,6 +23,7 @@ mod requests;
 mod schedule;
 mod status;
 mod stop_check;
+mod stop_lease;
 mod stores;
 mod tier_status;
 mod voters;

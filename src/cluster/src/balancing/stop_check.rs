@@ -1,17 +1,19 @@
 //! Whether a node can stop now: the quorum keeps its majority, and every partition keeps as many
 //! in-sync replicas as it needs and its other replicas could give it.
 //!
-//! The check reserves nothing. Two concurrent checks may both pass.
+//! The check respects the leases of other nodes, but takes none: see `stop_lease.rs`.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
-use strandline_metadata::ClusterImage;
 use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::{ClusterImage, StopLease};
+use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::{MemberProgress, QuorumDescription};
 use strandline_types::BrokerId;
 
+use super::stop_lease::needed_lease;
 use super::voters::is_reachable;
 use super::{Balancer, BalancingError};
 use crate::membership::min_isr_of;
@@ -40,6 +42,10 @@ pub struct StopVerdict {
     pub obstacles: Vec<String>,
     /// Effects of the stop that no wait would prevent.
     pub warnings: Vec<String>,
+    /// This request has taken the lease to stop.
+    #[serde(default)]
+    #[doc(hidden)]
+    pub has_lease: bool,
 }
 
 impl StopVerdict {
@@ -49,32 +55,50 @@ impl StopVerdict {
             can_stop: obstacles.is_empty(),
             obstacles,
             warnings,
+            has_lease: false,
         }
+    }
+
+    #[doc(hidden)]
+    pub fn warn_of_no_lease(&mut self, reason: &str) {
+        self.warnings.push(format!(
+            "no lease was taken, so another node may stop at the same time: {reason}"
+        ));
     }
 }
 
 impl Balancer {
     /// `None` for a node that the cluster does not know.
     pub async fn check_stop(&self, node: BrokerId, rule: StopRule) -> Option<StopVerdict> {
+        Some(self.verdict_and_lease(node, rule).await?.0)
+    }
+
+    /// Also returns the lease that the stop needs, if the cluster responds.
+    pub(super) async fn verdict_and_lease(
+        &self,
+        node: BrokerId,
+        rule: StopRule,
+    ) -> Option<(StopVerdict, Option<StopLease>)> {
         let facts = async {
             let quorum = self.describe_after_heartbeats().await?;
             Ok::<_, BalancingError>((quorum, self.confirmed_image().await?))
         };
-        match facts.await {
-            Ok((quorum, image)) => evaluate_stop(
-                &image,
-                &quorum,
-                &self.hung_voters(),
-                &self.node.config(),
-                node,
-                rule,
-            ),
-            Err(error) => Some(StopVerdict::new(
-                node.0,
-                vec![error.to_string()],
-                Vec::new(),
-            )),
-        }
+        let (quorum, image) = match facts.await {
+            Ok(facts) => facts,
+            Err(error) => {
+                let obstacles = vec![error.to_string()];
+                return Some((StopVerdict::new(node.0, obstacles, Vec::new()), None));
+            }
+        };
+        let config = self.node.config();
+        let found = evaluate_stop(&image, &quorum, &self.hung_voters(), &config, node, rule)?;
+        let lease = needed_lease(&image, &quorum, node, rule);
+        let mut obstacles = found.obstacles;
+        obstacles.extend(lease.obstacle(&image, now_ms()));
+        Some((
+            StopVerdict::new(node.0, obstacles, found.warnings),
+            Some(lease),
+        ))
     }
 
     /// The controllers whose metadata log hangs. They send heartbeats, but cannot help to commit.

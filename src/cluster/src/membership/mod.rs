@@ -21,7 +21,8 @@ pub use lifecycle::{Lifecycle, LifecycleError};
 pub use metadata_disk::watch_metadata_disk;
 pub use topic_creator::TopicCreator;
 
-pub(crate) fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {
+#[doc(hidden)]
+pub fn min_isr_of(image: &ClusterImage, topic: &str, config: &BrokerConfig) -> usize {
     let min_isr = topic_value("min.insync.replicas", image.topic_configs(topic), config);
     min_isr.map_or(1, |text| text.trim().parse().unwrap_or(1))
 }

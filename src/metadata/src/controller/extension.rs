@@ -78,6 +78,12 @@ pub fn decide_command(
             .into_iter()
             .map(RecordExtension::ForgetUnsavedTopic)
             .collect(),
+        ControllerCommand::Extension(CommandExtension::TakeStopLease(lease, now_ms)) => {
+            lease.grant(image, now_ms)?
+        }
+        ControllerCommand::Extension(CommandExtension::EndStopLease(lease)) => {
+            lease.end(image).into_iter().collect()
+        }
     };
     at_level(
         image,

@@ -16,6 +16,7 @@ use strandline_wire::{ApiId, ErrorCode};
 
 use super::disconnects::Disconnects;
 use super::latencies::Latencies;
+use super::topic_requests::TopicRequests;
 use crate::runtime::clock::now_ms;
 
 /// The counters of a broker.
@@ -25,6 +26,8 @@ pub struct Metrics {
     names: sync::Mutex<HashMap<uuid::Uuid, Arc<str>>>,
     pub requests: RwLock<HashMap<i16, Arc<Latencies>>>,
     pub errors: RequestErrors,
+    #[doc(hidden)]
+    pub topic_requests: TopicRequests,
     /// Connections of clients, by listener.
     pub connections: OpenConnections,
     pub disconnects: Disconnects,
@@ -126,6 +129,7 @@ impl Metrics {
             .write()
             .expect("no holder panics")
             .retain(|name, _| kept.contains(name));
+        self.topic_requests.follow(&names);
         *self.names.lock() = names;
     }
 }

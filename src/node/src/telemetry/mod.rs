@@ -6,5 +6,8 @@ pub mod log_levels;
 pub mod log_limit;
 mod metrics;
 mod moved_modules;
+mod topic_requests;
 
 pub use metrics::{Metrics, TopicCounters};
+#[doc(hidden)]
+pub use topic_requests::TopicRequests;

@@ -177,6 +177,16 @@ impl Quorum {
         (leader.unwrap_or(-1), metrics.current_term as i32)
     }
 
+    #[doc(hidden)]
+    pub fn counters(&self) -> &crate::QuorumCounters {
+        &self.node.counters
+    }
+
+    #[doc(hidden)]
+    pub fn raft_state(&self) -> crate::RaftState {
+        self.node.raft_state()
+    }
+
     /// The threads of the quorum, for work that must not wait behind clients.
     pub fn threads(&self) -> Handle {
         self.handle.clone()

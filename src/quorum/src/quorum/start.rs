@@ -133,6 +133,7 @@ async fn start(
         slow_disk: tokio::sync::watch::Sender::default(),
         last_working_leader: tokio::sync::watch::Sender::default(),
         rejections: Rejections::new(),
+        counters: Arc::default(),
         closed_connection_log: Arc::new(ClosedConnectionLog::new()),
         was_member: options.remembers,
         guard,

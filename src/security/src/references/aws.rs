@@ -1,5 +1,5 @@
 //! Secrets of AWS Secrets Manager, by the credentials of this machine: `${aws-sm:NAME}`, or `${aws-sm:NAME:KEY}` of a secret that is a
-//! JSON object. An ARN is a name, too.
+//! JSON object. An ARN is a name, too, and chooses the region.
 //!
 //! A process that looks at secrets by the clock pays for each question, so an answer counts for a minute; one that is known stays while AWS
 //! does not answer.
@@ -54,6 +54,12 @@ fn split(place: &str) -> (&str, Option<&str>) {
     }
 }
 
+/// Only the region of an ARN has its secret, whatever region this machine is set to.
+fn region_of(name: &str) -> Option<&str> {
+    let region = name.strip_prefix("arn:")?.split(':').nth(2)?;
+    (!region.is_empty()).then_some(region)
+}
+
 fn current(name: &str) -> Result<Secret, String> {
     // Held while AWS is asked: whoever wants the same secret waits for the one answer.
     let mut known = KNOWN.lock();
@@ -96,7 +102,11 @@ fn ask(name: &str) -> Result<Secret, String> {
 }
 
 async fn get(name: &str) -> Result<Secret, String> {
-    let config = aws_config::load_defaults(aws_config::BehaviorVersion::latest()).await;
+    let mut loader = aws_config::defaults(aws_config::BehaviorVersion::latest());
+    if let Some(region) = region_of(name) {
+        loader = loader.region(aws_config::Region::new(region.to_owned()));
+    }
+    let config = loader.load().await;
     let request = Client::new(&config).get_secret_value().secret_id(name);
     let answer = request.send().await;
     let answer = answer.map_err(|error| DisplayErrorContext(error).to_string())?;
@@ -116,5 +126,7 @@ mod tests {
         assert_eq!(split("kafka/admin"), ("kafka/admin", None));
         assert_eq!(split("kafka/admin:key"), ("kafka/admin", Some("key")));
         assert_eq!(split(""), ("", None));
+        assert_eq!(region_of(arn), Some("eu-west-1"));
+        assert_eq!(region_of("kafka/admin"), None);
     }
 }

@@ -16,12 +16,12 @@ impl Worker<'_> {
         self.restart(&[node])
     }
 
-    /// Restarts every node as soon as the cluster says that it can stop.
+    /// Restarts every node as soon as it gets the lease to stop.
     pub(super) fn restart_in_turn(&mut self) -> Result<()> {
         for node in self.run.cluster.nodes() {
-            let route = format!("/cluster/can-stop?node={node}");
+            let route = format!("/cluster/stop-lease?node={node}&duration_ms=3600000");
             self.client.retry(&route, |client| {
-                let verdict = client.call_route("GET", &route)?;
+                let verdict = client.call_route("POST", &route)?;
                 let can_stop = (verdict["can_stop"] == true).then_some(());
                 Ok(can_stop.ok_or_else(|| Unavailable(verdict.to_string()))?)
             })?;

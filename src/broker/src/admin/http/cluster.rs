@@ -2,6 +2,7 @@
 //! DELETE cancels it. Both respond at once, with the state of all operations.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Query, State};
@@ -9,6 +10,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use strandline_metadata::controller::{BalancingCommand, Refusal};
 use strandline_quorum::SubmitError;
 use strandline_types::BrokerId;
@@ -17,10 +19,17 @@ use super::access::refused;
 use super::{Pages, broker_only, not_yet};
 use strandline_cluster::balancing::{Balancer, BalancingError, StopRule};
 
+/// A mistaken lease must not hold up every rollout for long.
+const MAX_LEASE: Duration = Duration::from_secs(24 * 3600);
+
 pub(super) fn routes() -> Router<Arc<Pages>> {
     Router::new()
         .route("/cluster/status", get(status))
         .route("/cluster/can-stop", get(can_stop))
+        .route(
+            "/cluster/stop-lease",
+            post(take_lease).delete(release_lease),
+        )
         .route("/cluster/tier", get(tier))
         .route("/cluster/operations", get(operations))
         .route(
@@ -52,17 +61,74 @@ struct StopQuery {
     alone: bool,
 }
 
-/// Whether `?node=ID` can stop now, with the obstacles. With `alone=true`, every other node must be in sync.
-async fn can_stop(State(pages): State<Arc<Pages>>, Query(query): Query<StopQuery>) -> Response {
-    let rule = if query.alone {
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LeaseQuery {
+    node: i32,
+    #[serde(default)]
+    alone: bool,
+    duration_ms: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReleaseQuery {
+    node: i32,
+}
+
+fn stop_rule(query: &StopQuery) -> StopRule {
+    if query.alone {
         StopRule::Alone
     } else {
         StopRule::Available
-    };
+    }
+}
+
+fn unknown_node(node: BrokerId) -> BalancingError {
+    SubmitError::Refused(Refusal::BrokerIdNotRegistered(node)).into()
+}
+
+/// Whether `?node=ID` can stop now, with the obstacles. With `alone=true`, every other node must be in sync.
+async fn can_stop(State(pages): State<Arc<Pages>>, Query(query): Query<StopQuery>) -> Response {
     let node = BrokerId(query.node);
     run(&pages, async move |balancer| {
-        let unknown = || SubmitError::Refused(Refusal::BrokerIdNotRegistered(node)).into();
-        balancer.check_stop(node, rule).await.ok_or_else(unknown)
+        let verdict = balancer.check_stop(node, stop_rule(&query)).await;
+        verdict.ok_or_else(|| unknown_node(node))
+    })
+    .await
+}
+
+/// As `/cluster/can-stop`, and a yes takes the lease to stop for `duration_ms`.
+async fn take_lease(State(pages): State<Arc<Pages>>, Query(query): Query<LeaseQuery>) -> Response {
+    let LeaseQuery {
+        node,
+        alone,
+        duration_ms,
+    } = query;
+    let duration = Duration::from_millis(duration_ms);
+    if duration.is_zero() || duration > MAX_LEASE {
+        return refused(
+            StatusCode::BAD_REQUEST,
+            "a lease must last between 1 ms and 24 hours",
+        );
+    }
+    let rule = stop_rule(&StopQuery { node, alone });
+    let node = BrokerId(node);
+    run(&pages, async move |balancer| {
+        let verdict = balancer.lease_stop(node, rule, duration).await;
+        verdict.ok_or_else(|| unknown_node(node))
+    })
+    .await
+}
+
+/// Ends the stop lease of `?node=ID`.
+async fn release_lease(
+    State(pages): State<Arc<Pages>>,
+    Query(query): Query<ReleaseQuery>,
+) -> Response {
+    run(&pages, async move |balancer| {
+        let had_lease = balancer.release_stop(BrokerId(query.node)).await?;
+        Ok(json!({"node": query.node, "had_lease": had_lease}))
     })
     .await
 }

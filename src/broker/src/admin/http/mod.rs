@@ -68,6 +68,7 @@ pub struct Pages {
     unread: Arc<unread::UnreadResponses>,
     /// For the rendering of `/metrics`, by address.
     scrapes: FairSlots,
+    rates: metrics::Rates,
 }
 
 impl Pages {
@@ -85,6 +86,7 @@ impl Pages {
             connections: Arc::default(),
             unread: Arc::default(),
             scrapes: FairSlots::new(MAX_SCRAPES, MAX_SCRAPES / 2),
+            rates: metrics::Rates::new(),
         })
     }
 
@@ -241,9 +243,9 @@ async fn page(
 ) -> Response {
     let _slot = pages.scrapes.take(caller.address.ip().to_string()).await;
     let text = if let Some(broker) = pages.broker.get() {
-        metrics::render(broker.handler.services(), &broker.cleaner).await
+        metrics::render(broker.handler.services(), &broker.cleaner, &pages.rates).await
     } else if let Some(quorum) = pages.quorum.get().filter(|_| pages.is_controller_only) {
-        metrics::render_controller(quorum)
+        metrics::render_controller(quorum, &pages.rates)
     } else {
         return not_yet(&pages);
     };

@@ -59,6 +59,11 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     for dir in &log_dirs.absent {
         family.sample(&[("dir", &dir.path.display().to_string())], 1);
     }
+    let name = "kafka_log_logmanager_offlinelogdirectorycount";
+    let help = "Log directories that have failed or could not be opened.";
+    let failed = (0..dirs.len()).filter(|index| log_dirs.is_failed(*index));
+    page.gauge(name, help)
+        .set(failed.count() + log_dirs.absent.len());
     for (name, help, affected) in [
         (HUNG, HUNG_HELP, log_dirs.hung_paths(&broker.node)),
         (SLOW, SLOW_HELP, log_dirs.slow_paths(&broker.node)),

@@ -35,11 +35,15 @@ pub(super) fn render(page: &mut Page, lags: &Lags) {
         let family = page.gauge(name, help);
         for (lag, value) in lags.iter().filter_map(|lag| Some((lag, read(lag)?))) {
             let partition = lag.partition.partition.to_string();
-            let labels = [
+            let mut labels = vec![
                 ("group", lag.group.as_str()),
                 ("topic", &lag.partition.topic),
                 ("partition", &partition),
             ];
+            // Dashboards for kafka_exporter expect this label.
+            if name.starts_with("kafka_consumergroup_") {
+                labels.push(("consumergroup", &lag.group));
+            }
             family.sample(&labels, value);
         }
     }

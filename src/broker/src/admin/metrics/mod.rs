@@ -4,6 +4,7 @@
 mod cleaning;
 mod clients;
 mod connections;
+mod details;
 mod disks;
 mod errors;
 mod groups;
@@ -17,6 +18,8 @@ mod prefixes;
 mod prices;
 mod process;
 mod quorum;
+mod raft;
+mod rates;
 mod recovery;
 mod relay;
 mod requests;
@@ -29,11 +32,12 @@ use strandline_quorum::Quorum;
 use strandline_replica::cleaner::LogCleaner;
 
 use self::page::Page;
+pub(crate) use self::rates::Rates;
 use crate::admin::lag::group_lags;
 use strandline_api::Services;
 
 /// The whole page.
-pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
+pub async fn render(broker: &Services, cleaner: &LogCleaner, rates: &Rates) -> String {
     let mut page = Page::default();
     let partitions = broker.partitions.all();
     topics::render(&mut page, &broker.node.metrics);
@@ -48,13 +52,16 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
     pools::render(&mut page, &shared);
     heap::render(&mut page, broker, &shared);
     partitions::render(&mut page, broker, &partitions);
+    details::render(&mut page, broker, &partitions);
     disks::render(&mut page, broker, &partitions);
     cleaning::render(&mut page, cleaner);
     groups::render(&mut page, &group_lags(broker).await);
     groups::render_share(&mut page, &broker.share);
     links::render(&mut page, &broker.links.metrics());
     process::render(&mut page);
+    process::render_idleness(&mut page, rates);
     quorum::render(&mut page, &broker.node.quorum);
+    raft::render(&mut page, &broker.node.quorum, rates);
     tasks::render(&mut page, &broker.node.metrics);
     if let Some(tier) = &broker.tier {
         tier::render(&mut page, tier);
@@ -70,9 +77,10 @@ pub async fn render(broker: &Services, cleaner: &LogCleaner) -> String {
 }
 
 /// The page of a process that is a controller only.
-pub fn render_controller(quorum: &Quorum) -> String {
+pub fn render_controller(quorum: &Quorum, rates: &Rates) -> String {
     let mut page = Page::default();
     quorum::render(&mut page, quorum);
+    raft::render(&mut page, quorum, rates);
     disks::render_controller(&mut page, quorum);
     heap::render_controller(&mut page, quorum);
     process::render(&mut page);

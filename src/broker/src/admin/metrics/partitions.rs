@@ -49,6 +49,11 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     let help = "Replicas on failed log directories, or whose log does not open, lacks a file or contradicts its remote segments.";
     page.gauge(name, help).set(offline);
 
+    let name = "kafka_server_replicamanager_partitioncount";
+    let help = "Replicas on this broker that are online.";
+    let online = partitions.iter().filter(|p| !p.is_offline());
+    page.gauge(name, help).set(online.count());
+
     let name = "kafka_server_replicamanager_leadercount";
     let help = "Partitions that this broker leads.";
     page.gauge(name, help).set(led.len());

@@ -30,6 +30,29 @@ fn can_stop_waits_for_a_slow_start() {
 }
 
 #[test]
+fn can_stop_warns_if_a_broker_gives_no_lease() {
+    for (status, reason) in [
+        (404, "an earlier release"),
+        (403, "does not allow this user"),
+    ] {
+        let verdict = serde_json::to_string(&StopVerdict::new(1, Vec::new(), Vec::new())).unwrap();
+        let broker = FakeBroker::start(move |earlier| match earlier {
+            0 => (200, verdict.clone()),
+            _ => refusal(status, "no"),
+        });
+        let command = format!(
+            "strandline cluster can-stop 1 --lease --http {}",
+            broker.address
+        );
+        let printed = Shell::new().ok(&command).stdout;
+        assert!(
+            printed.contains("warning: no lease was taken") && printed.contains(reason),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
 fn an_operation_begins_after_the_start() {
     for command in [
         "cluster decommission 1",

@@ -7,8 +7,9 @@ use strandline_broker::operations::{ClusterStatus, StopVerdict};
 
 use super::waiting::PATIENCE;
 use crate::commands::print;
-use crate::http_get::{Pages, body_of_success};
+use crate::http_get::{Pages, RESPONSE, body_of_success};
 
+const LEASE_ROUTE: &str = "/cluster/stop-lease";
 const POLL: Duration = Duration::from_millis(500);
 /// 1 is an error of the command, and 2 one of its arguments.
 const HAS_OBSTACLES: u8 = 3;
@@ -26,11 +27,36 @@ pub struct CanStop {
     /// Also require that every other node is up and in sync, so that only this one is down.
     #[arg(long)]
     alone: bool,
+    /// With a yes, take a lease, so that no other node of the same role gets a yes until this one has restarted and is in sync.
+    #[arg(long)]
+    lease: bool,
+    /// The time after which the lease expires. Stop the node within this time.
+    #[arg(long, requires = "lease", default_value = "10min", value_name = "DURATION", value_parser = crate::values::duration)]
+    lease_time: Duration,
+    /// Only end the node's lease, because the node will not stop or not return.
+    #[arg(long, conflicts_with_all = ["wait", "alone", "lease"])]
+    release: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     pages: Pages,
+}
+
+#[derive(serde::Deserialize, serde::Serialize)]
+struct Release {
+    node: i32,
+    had_lease: bool,
+}
+
+impl Release {
+    fn print(&self) {
+        if self.had_lease {
+            println!("The lease of node {} has ended.", self.node);
+        } else {
+            println!("Node {} has no lease.", self.node);
+        }
+    }
 }
 
 enum Failure {
@@ -42,10 +68,22 @@ enum Failure {
 }
 
 pub async fn run(arguments: CanStop) -> Result<ExitCode, String> {
+    if arguments.release {
+        let node = arguments.id.to_string();
+        let parameters = [("node", Some(&*node))];
+        let release = arguments.pages.call("DELETE", LEASE_ROUTE, &parameters);
+        print(&release.await?, arguments.json, Release::print)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let verdict = arguments.final_verdict().await?;
     print(&verdict, arguments.json, |verdict| {
         let can = if verdict.can_stop { "can" } else { "cannot" };
         println!("Node {} {can} stop now.", verdict.node);
+        if verdict.has_lease {
+            println!(
+                "The node has the lease until it has restarted and is in sync, or the lease expires."
+            );
+        }
         for obstacle in &verdict.obstacles {
             println!("  {obstacle}");
         }
@@ -121,9 +159,37 @@ impl CanStop {
     }
 
     async fn ask(&self, address: &str) -> Result<StopVerdict, Failure> {
-        let path = format!("/cluster/can-stop?node={}&alone={}", self.id, self.alone);
+        let query = format!("node={}&alone={}", self.id, self.alone);
+        let path = format!("/cluster/can-stop?{query}");
         let response = self.pages.get(address, &path).await;
-        let (status, body) = response.map_err(Failure::Unavailable)?;
+        let response = response.map_err(Failure::Unavailable)?;
+        let mut verdict = self.verdict_of(address, &path, response).await?;
+        // Only a yes needs the lease, so a wait fills no audit log.
+        if !(self.lease && verdict.can_stop) {
+            return Ok(verdict);
+        }
+        let path = format!(
+            "{LEASE_ROUTE}?{query}&duration_ms={}",
+            self.lease_time.as_millis()
+        );
+        let response = self.pages.send_within(RESPONSE, "POST", address, &path);
+        let response = response.await.map_err(Failure::Unavailable)?;
+        // An error would let a pod stop without any check, or end the upgrade to this release.
+        let lack = match response.0 {
+            403 => "the broker does not allow this user to change the cluster",
+            404 | 405 => "the broker runs an earlier release",
+            _ => return self.verdict_of(address, &path, response).await,
+        };
+        verdict.warn_of_no_lease(lack);
+        Ok(verdict)
+    }
+
+    async fn verdict_of(
+        &self,
+        address: &str,
+        path: &str,
+        (status, body): (u16, String),
+    ) -> Result<StopVerdict, Failure> {
         let unavailable = if status == 503 {
             Failure::NotReady
         } else {
@@ -151,7 +217,7 @@ impl CanStop {
             ))),
             (_, Some(reason)) => Err(unavailable(format!("{address}: {reason}"))),
             _ => {
-                let body = body_of_success(address, &path, (status, body)).map_err(unavailable)?;
+                let body = body_of_success(address, path, (status, body)).map_err(unavailable)?;
                 serde_json::from_str(&body)
                     .map_err(|e| Failure::Rejected(format!("{address}{path}: {e}")))
             }
