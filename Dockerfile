@@ -54,10 +54,11 @@ FROM ${VERSITYGW_IMAGE} AS versitygw
 FROM debian:bookworm-slim
 COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=binary /strandline /usr/local/bin/strandline
+# A runtime gives an arbitrary uid the group root.
 RUN strandline tools install /usr/local/bin >/dev/null \
     && groupadd --system --gid 1000 strandline \
     && useradd --system --uid 1000 --gid strandline --home-dir /var/lib/strandline strandline \
-    && install -d -o strandline -g strandline -m 750 /var/lib/strandline /var/lib/strandline/data
+    && install -d -o strandline -g root -m 770 /var/lib/strandline /var/lib/strandline/data
 COPY config/container.properties /etc/strandline/server.properties
 # By number: with a name, Compose 2.40.1 cannot pass secrets, and Kubernetes cannot verify runAsNonRoot.
 USER 1000

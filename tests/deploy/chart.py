@@ -23,11 +23,23 @@ FULL = SECURED | {
     "store": {"url": "s3://bucket/prefix", "endpoint": f"http://{pods.NODE_ADDRESS}:9000", "region": "us-east-1", "existingSecret": "keys"},
     "external": {"enabled": True, "domain": "kafka.test", "tlsSecret": "tls"},
     "image": {"repository": "registry:5000/strandline"},
-    "serviceMonitor": {"enabled": True},
+    "serviceMonitor": {"enabled": True, "strimziLabels": True},
     "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::123456789012:role/strandline"}},
     "config": {"strandline.remote.store.create.bucket": True, "log.retention.ms": 604800000},
 }
 NODE_PORTS = SECURED | {"external": {"enabled": True, "type": "NodePort"}, "broker": {"replicas": 1}, "controller": {"replicas": 1}}
+APART = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app.kubernetes.io/component": "broker"}}}
+ZONED = {"key": "topology.kubernetes.io/zone", "operator": "Exists"}
+AFFINITY = {
+    "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [APART]},
+    "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [{"matchExpressions": [ZONED]}]}},
+}
+PLACED = SECURED | {
+    "broker": {"affinity": AFFINITY, "priorityClassName": "system-cluster-critical"},
+    "podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 0},
+    "extraVolumes": [{"name": "further", "secret": {"secretName": "keys"}}],
+    "extraVolumeMounts": [{"name": "further", "mountPath": "/etc/further"}],
+}
 RESTORED = FULL | {"restore": {"name": "drill", "arguments": ["--point", "7"]}}
 
 
@@ -49,7 +61,7 @@ def broker_properties(values):
 
 class Manifests(unittest.TestCase):
     def test_manifests_fit_the_schemas_of_kubernetes(self):
-        for values in (OPEN, SECURED, FULL, NODE_PORTS, RESTORED):
+        for values in (OPEN, SECURED, FULL, NODE_PORTS, RESTORED, PLACED):
             linted = helm("lint", "--strict", values=values)
             self.assertEqual(linted.returncode, 0, linted.stdout)
             for manifest in render(values):
@@ -76,6 +88,7 @@ class Manifests(unittest.TestCase):
             (SECURED | {"podLabels": {"app.kubernetes.io/name": "kafka"}}, "the chart sets app.kubernetes.io/name"),
             (SECURED | {"image": {"repository": "registry:5000/strandline:1.0"}}, "image.tag"),
             (SECURED | {"store": {"url": "gs://bucket", "existingSecret": "keys"}}, "takes no access keys"),
+            (SECURED | {"extraVolumes": [{"name": "data", "emptyDir": {}}]}, "the chart uses the name data"),
             (SECURED | {"extraEnv": [{"name": "A", "value": 1}]}, "extraEnv/0/value"),
             (SECURED | {"config": {"log.flush.interval.messages": 2**63 - 1}}, "quote the value"),
             (SECURED | {"external": {"enabled": True, "hosts": ["only.one"]}}, "for each broker"),
@@ -99,6 +112,17 @@ class Manifests(unittest.TestCase):
         (brokers,) = (m for m in render(SECURED) if m["kind"] == "StatefulSet" and m["metadata"]["name"] == name)
         ports = brokers["spec"]["template"]["spec"]["containers"][0]["ports"]
         self.assertEqual([one["containerPort"] for one in ports if one["name"] == "http"], [int(port)])
+
+    def test_a_security_context_keeps_the_fields_that_it_does_not_name(self):
+        values = OPEN | {"podSecurityContext": {"runAsUser": "auto", "runAsGroup": "auto", "fsGroup": None, "runAsNonRoot": False}}
+        values |= {"containerSecurityContext": {"readOnlyRootFilesystem": False}}
+        specs = [m["spec"]["template"]["spec"] for m in render(values) if m["kind"] in ("StatefulSet", "Job")]
+        self.assertEqual(len(specs), 3)
+        for spec in specs:
+            self.assertEqual(spec["securityContext"].keys(), {"runAsNonRoot", "fsGroupChangePolicy", "seccompProfile"})
+            self.assertIs(spec["securityContext"]["runAsNonRoot"], False)
+            context = spec["containers"][0]["securityContext"]
+            self.assertEqual((context["readOnlyRootFilesystem"], context["capabilities"]), (False, {"drop": ["ALL"]}))
 
     def test_a_value_cannot_add_a_property(self):
         self.assertIn("a=1\\nnode.id=7", broker_properties(OPEN | {"config": {"a": "1\nnode.id=7"}}))

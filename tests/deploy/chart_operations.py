@@ -9,6 +9,7 @@ import base64
 import json
 import os
 import pathlib
+import re
 import shutil
 import ssl
 import subprocess
@@ -18,7 +19,7 @@ import unittest
 
 import pods
 import yaml
-from chart import CHART, FULL, NODE_PORTS, OPEN, ROOT, STRANDLINE, render
+from chart import CHART, FULL, NODE_PORTS, OPEN, PLACED, ROOT, STRANDLINE, render
 from control_plane import CORE, NAMESPACE, PROGRAMS, ControlPlane
 from kubelet import Kubelet
 from load import Load, client_settings
@@ -214,6 +215,58 @@ class Releases(unittest.TestCase):
         self.crash(*BROKERS[:3])
         self.assert_refused("the nodes to be removed may still have replicas", "helm rollback strandline")
 
+    def test_pods_that_are_deleted_together_stop_in_turn_with_any_uid_and_placement(self):
+        self.plane.set_nodes(3)
+        self.deploy(PLACED)
+        # The check runs although every node has a broker.
+        self.deploy(PLACED | {"serviceAccount": {"annotations": {"changed": "yes"}}})
+        self.assertEqual(self.kubelet.workers[BROKERS[0]].execute("cat", "/etc/further/access-key-id"), KEY[0])
+        self.assertEqual(self.kubelet.workers[BROKERS[0]].execute("id", "-u"), "1000680000\n")
+        self.assertEqual(self.plane.list("pods")[BROKERS[0]]["spec"]["priority"], 2000000000)
+        load = self.start_load()
+        self.shell("kubectl delete pod --all")
+        self.await_rollout()
+        self.assertEqual(sorted(name for name, _ in self.kubelet.stops), BROKERS[:3] + CONTROLLERS)
+        self.assertEqual([others for _, others in self.kubelet.stops], [[]] * 6)
+        load.verify()
+
+    def sync_as_argo_cd(self, values):
+        """Renders without the live objects, and applies in waves. Every sync runs the hook."""
+        waves = {}
+        for manifest in render(values):
+            wave = manifest["metadata"].get("annotations", {}).get("argocd.argoproj.io/sync-wave", "0")
+            waves.setdefault(int(wave), []).append(manifest)
+        self.shell("kubectl delete job --all")
+        for _, manifests in sorted(waves.items()):
+            (self.directory / "wave.yaml").write_text(yaml.safe_dump_all(manifests))
+            self.shell("kubectl apply --filename wave.yaml")
+            if any(manifest["kind"] == "Job" for manifest in manifests):
+                self.shell("kubectl wait --for condition=complete --timeout 100s job --all")
+        self.revive()
+
+    def test_argo_cd_installs_and_restores_a_cluster(self):
+        self.addCleanup(self.shell, "kubectl delete all,pdb,configmap,serviceaccount -l app.kubernetes.io/name=strandline --wait=false")
+        values = TIERED | {"store": TIERED["store"] | {"url": "s3://bucket/argo"}}
+        self.sync_as_argo_cd(values)
+        load = self.start_load()
+        wait_for("the cluster takes records", lambda: len(load.acknowledged) > 200)
+        load.verify()
+        self.strandline("tier", "restore-points", "--create", *HTTP)
+        self.crash(*CONTROLLERS[1:])
+        self.shell(re.search("`(kubectl delete service/.*?)`", (CHART / "README.md").read_text())[1])
+        self.shell("kubectl delete pvc --all")
+        self.kubelet.held.clear()
+        values |= {"restore": {"name": "argo"}}
+        self.sync_as_argo_cd(values)
+        self.await_topic()
+        load.verify()
+        self.strandline("tier", "restore", "--finish", *HTTP)
+        self.sync_as_argo_cd(values)
+
+    def await_topic(self):
+        topics = ("kafka-topics", "--bootstrap-server", f"{BROKERS[0]}.{DOMAIN}:9092", "--list", *ADMIN)
+        wait_for("the topic is back", lambda: "load" in self.strandline(*topics).split())
+
     def test_a_release_of_the_old_chart_is_upgraded_scaled_and_restored(self):
         self.deploy(TIERED, chart=OLD_CHART)
         load = self.start_load()
@@ -281,8 +334,7 @@ class Releases(unittest.TestCase):
             (self.directory / "my-values.yaml").write_text(json.dumps(values))
             self.shell(printed(CHART / "README.md", "Restore"))
             self.revive()
-            topics = ("kafka-topics", "--bootstrap-server", f"{BROKERS[0]}.{DOMAIN}:9092", "--list", *ADMIN)
-            wait_for("the topic is back", lambda topics=topics: "load" in self.strandline(*topics).split())
+            self.await_topic()
             load.verify()
             self.strandline("tier", "restore", "--finish", *HTTP)
         self.assert_refused("Keep that value", TIERED | {"broker": values["broker"]})

@@ -40,6 +40,8 @@ broker:
     limits: {memory: 4Gi}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  priorityClassName: ""
 
 controller:
   # An upgrade that would remove a voter is refused.
@@ -52,6 +54,8 @@ controller:
     limits: {memory: 1Gi}
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  priorityClassName: ""
 
 rollout:
   # A deleted pod serves on until the cluster can do without it, for so long at most.
@@ -96,8 +100,19 @@ serviceAccount:
 podLabels: {}
 podAnnotations: {}
 extraEnv: []
+# For all pods, such as a truststore that `config` names.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Each field replaces the chart's: runAsNonRoot, 1000 for runAsUser, runAsGroup and fsGroup, and the runtime's seccomp profile.
+# The value `auto` leaves a field out, so that OpenShift can choose the ids.
+podSecurityContext: {}
+# The chart's fields are a read-only root file system, no privilege escalation, and no capabilities.
+containerSecurityContext: {}
 
 serviceMonitor:
   enabled: false
   interval: 30s
   labels: {}
+  # Adds the labels by which Strimzi's dashboards select a cluster and its pods.
+  strimziLabels: false

@@ -1,9 +1,9 @@
 #!/bin/bash
 # Fails an upgrade or a rollback whose settings are invalid, or that lacks a node of the running cluster.
 #
-# Usage: check.sh NAME CLUSTER_ID BROKERS CONTROLLERS HTTP DOMAIN [shrinks]
+# Usage: check.sh NAME CLUSTER_ID BROKERS CONTROLLERS HTTP DOMAIN RESTORE_NAME [shrinks]
 set -euo pipefail
-name=$1 cluster_id=$2 brokers=$3 controllers=$4 http=$5 domain=$6 shrinks=${7:-}
+name=$1 cluster_id=$2 brokers=$3 controllers=$4 http=$5 domain=$6 restore=$7 shrinks=${8:-}
 
 refuse() {
     echo "refused: $1" >&2
@@ -12,13 +12,18 @@ refuse() {
 
 check() {
     # The values of all settings would hide the verdict.
-    strandline check "/etc/strandline/$name-$1-0.properties" | grep -E '^(ok|warning)' || refuse "the settings of the $1s are invalid"
+    strandline check "/etc/strandline/$name-$1-0.properties" "${@:2}" | grep -E '^(ok|warning)' || refuse "the settings of the $1s are invalid"
 }
-check broker
+status=$(strandline cluster status --json --http "$http" --command-config /etc/strandline/admin.properties) || true
+# Argo CD also runs this check before a restore, when the bucket still belongs to the lost cluster.
+if [[ -n $restore && "$status" != *"\"cluster_id\":\"$cluster_id\""* ]]; then
+    check broker --override strandline.cluster.id=
+else
+    check broker
+fi
 # Controllers have no rack.
 KAFKA_BROKER_RACK='' check controller
 
-status=$(strandline cluster status --json --http "$http" --command-config /etc/strandline/admin.properties) || true
 if [[ "$status" != *'"voters":'* ]]; then
     # A rollback repeats the arguments of its revision, so only the names show its surplus pods.
     for pod in "broker-$brokers" "controller-$controllers"; do

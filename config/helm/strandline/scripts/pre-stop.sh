@@ -20,11 +20,16 @@ api=kubernetes.default.svc.${5#*.*.svc.}
         [ $misses -lt 10 ] || kill $$
     done
 ) >/dev/null 2>&1 </dev/null &
+# With a lease, one of several deleted pods gets the yes. The image of release 0.1.3 lacks the option.
+lease=$(strandline cluster can-stop --help | grep -e --lease-time)
+brokers=$3
+# Without authentication, a broker gives a lease only to its own pod.
+[ "$1 ${4%%:*}" != "broker http" ] || brokers=127.0.0.1:9644,$brokers
 left=${2%s}
 deadline=$(($(date +%s) + left))
 trap 'kill $!; exit 143' TERM
 while :; do
-    strandline cluster can-stop "$id" --wait --timeout "${left}s" --http "$3" --command-config /etc/strandline/admin.properties &
+    strandline cluster can-stop "$id" ${lease:+--lease} --wait --timeout "${left}s" --http "$brokers" --command-config /etc/strandline/admin.properties &
     wait $!
     status=$?
     left=$((deadline - $(date +%s)))

@@ -15,6 +15,20 @@
 {{- toJson $secrets -}}
 {{- end -}}
 
+{{/* Takes the root and the name of a value. The defaults are not in values.yaml, because `helm upgrade --reuse-values` would lack them. */}}
+{{- define "strandline.securityContext" -}}
+{{- $defaults := dict
+  "podSecurityContext" (dict "runAsNonRoot" true "runAsUser" 1000 "runAsGroup" 1000 "fsGroup" 1000
+    "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault"))
+  "containerSecurityContext" (dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")))
+-}}
+{{- $context := get $defaults (last .) -}}
+{{- range $key, $value := get (first .).Values (last .) | default dict -}}
+{{- if or (kindIs "invalid" $value) (eq (toString $value) "auto") }}{{ $_ := unset $context $key }}{{ else }}{{ $_ := set $context $key $value }}{{ end -}}
+{{- end -}}
+{{- toJson $context -}}
+{{- end -}}
+
 {{/* Also takes the name of the ConfigMap. Ends with the list of volumes. */}}
 {{- define "strandline.podSettings" -}}
 {{- $root := first . -}}
@@ -25,14 +39,15 @@ enableServiceLinks: false
 imagePullSecrets: {{ toJson $root.Values.image.pullSecrets }}
 nodeSelector: {{ toJson $own.nodeSelector }}
 tolerations: {{ toJson $own.tolerations }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  runAsGroup: 1000
-  fsGroup: 1000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+{{- with $own.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+securityContext: {{ include "strandline.securityContext" (list $root "podSecurityContext") }}
 volumes:
+  {{- range $root.Values.extraVolumes }}
+  {{- if has .name (list "config" "data" "security" "store" "tls") }}{{ fail (printf "extraVolumes: the chart uses the name %s" .name) }}{{ end }}
+  - {{ toJson . }}
+  {{- end }}
   - name: config
     configMap: {name: {{ index . 2 }}}
   {{- range $volume, $secret := include "strandline.secrets" . | fromJson }}
@@ -61,15 +76,15 @@ env:
   {{- end }}
   {{- with $root.Values.extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
 resources: {{ toJson (get $root.Values (index . 1)).resources }}
-securityContext:
-  readOnlyRootFilesystem: true
-  allowPrivilegeEscalation: false
-  capabilities: {drop: [ALL]}
+securityContext: {{ include "strandline.securityContext" (list $root "containerSecurityContext") }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/strandline}
   - {name: config, mountPath: /etc/strandline, readOnly: true}
   {{- range $volume, $_ := include "strandline.secrets" . | fromJson }}
   - {name: {{ $volume }}, mountPath: /etc/secrets/{{ $volume }}, readOnly: true}
+  {{- end }}
+  {{- range $root.Values.extraVolumeMounts }}
+  - {{ toJson . }}
   {{- end }}
 {{- end -}}
 
@@ -101,6 +116,9 @@ metadata:
     {{- with $values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   {{- include "strandline.podSettings" (append . (include "strandline.configMap" .)) | nindent 2 }}
+  {{- with (get $values $role).affinity }}
+  affinity: {{ toJson . }}
+  {{- end }}
   terminationGracePeriodSeconds: {{ add $waitSeconds 180 }}
   topologySpreadConstraints:
     {{- range $key, $rule := dict "topology.kubernetes.io/zone" $values.spread.zones "kubernetes.io/hostname" $values.spread.nodes }}

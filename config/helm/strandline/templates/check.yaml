@@ -43,6 +43,10 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       restartPolicy: Never
+      {{- /* A rule that keeps brokers apart could leave no node for this pod. */}}
+      {{- with dig "affinity" "nodeAffinity" dict .Values.broker }}
+      affinity: {{ dict "nodeAffinity" . | toJson }}
+      {{- end }}
       {{- include "strandline.podSettings" (list . "broker" (printf "%s-check" $name)) | nindent 6 }}
         - {name: data, emptyDir: {}}
       containers:
@@ -63,6 +67,7 @@ spec:
             - {{ quote .Values.controller.replicas }}
             - {{ include "strandline.http" . }}
             - {{ include "strandline.podDomain" . }}
+            - {{ include "strandline.restoreName" . | quote }}
             {{- if $shrinks }}
             - shrinks
             {{- end }}

@@ -23,6 +23,8 @@ metadata:
   annotations:
     # Argo CD renders without the live pods.
     argocd.argoproj.io/sync-options: Prune=false
+    # Otherwise the application would be out of sync as long as an earlier ConfigMap exists.
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
 data:
   {{- $files | nindent 2 }}
 {{- end }}

@@ -24,6 +24,12 @@ spec:
         - sourceLabels: [__meta_kubernetes_pod_name]
           targetLabel: __address__
           replacement: "${1}.{{ include "strandline.podDomain" . }}:9644"
+        {{- if .Values.serviceMonitor.strimziLabels }}
+        - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: kubernetes_pod_name}
+        - {targetLabel: strimzi_io_cluster, replacement: {{ include "strandline.name" . | quote }}}
+        - {targetLabel: strimzi_io_name, replacement: "{{ include "strandline.name" . }}-kafka"}
+        - {targetLabel: container, replacement: kafka}
+        {{- end }}
       {{- if .Values.security.enabled }}
       scheme: https
       tlsConfig:

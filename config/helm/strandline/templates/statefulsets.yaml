@@ -26,7 +26,10 @@ spec:
   template:
     {{- $pod | nindent 4 }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the version and the kind, which Argo CD would report as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
