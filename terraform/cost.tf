@@ -43,5 +43,6 @@ locals {
     # from the replica in their zone.
     cross_zone = local.several_zones ? local.gb_in * local.billed * ((local.replication - 1) * local.direct_share + 2 / 3) * 2 * local.prices.cross_zone_gb : 0
     nat        = var.create_vpc && var.enable_nat_gateway ? local.hours * local.prices.nat_hour : 0
+    endpoints  = length(flatten(module.network[*].secrets_manager_zones)) * local.hours * local.prices.endpoint_hour
   }
 }

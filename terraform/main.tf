@@ -16,6 +16,8 @@ locals {
     data.aws_availability_zones.available.names, 0,
     min(var.number_of_availability_zones, length(data.aws_availability_zones.available.names)),
   )
+  # Provider 6 deprecates the attribute `name`, and provider 5 lacks `region`.
+  region     = lookup(merge(data.aws_region.current), "region", data.aws_region.current.id)
   vpc_id     = var.create_vpc ? module.network[0].vpc_id : var.vpc_id
   subnet_ids = var.create_vpc ? module.network[0].private_subnet_ids : var.subnet_ids
   tags       = merge({ strandline = var.name }, var.tags)
@@ -25,12 +27,13 @@ module "network" {
   source = "./modules/network"
   count  = var.create_vpc ? 1 : 0
 
-  name               = var.name
-  region             = data.aws_region.current.name
-  vpc_cidr           = var.vpc_cidr
-  availability_zones = local.zones
-  enable_nat_gateway = var.enable_nat_gateway
-  tags               = local.tags
+  name                            = var.name
+  region                          = local.region
+  vpc_cidr                        = var.vpc_cidr
+  availability_zones              = local.zones
+  enable_nat_gateway              = var.enable_nat_gateway
+  enable_secrets_manager_endpoint = var.enable_secrets_manager_endpoint
+  tags                            = local.tags
 }
 
 module "bucket" {
@@ -48,7 +51,7 @@ module "brokers" {
   source = "./modules/brokers"
 
   name                            = var.name
-  region                          = data.aws_region.current.name
+  region                          = local.region
   partition                       = data.aws_partition.current.partition
   vpc_id                          = local.vpc_id
   subnet_ids                      = local.subnet_ids
@@ -78,5 +81,6 @@ module "brokers" {
   allowed_security_group_ids      = var.allowed_security_group_ids
   allowed_cidr_blocks             = var.allowed_cidr_blocks
   monitoring_security_group_ids   = var.monitoring_security_group_ids
+  egress_rules                    = var.egress_rules
   tags                            = local.tags
 }

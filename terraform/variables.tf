@@ -67,6 +67,12 @@ variable "enable_nat_gateway" {
   default     = true
 }
 
+variable "enable_secrets_manager_endpoint" {
+  description = "Reaches Secrets Manager by an endpoint in each zone, so that brokers also start while the NAT gateway's zone is down. null: with a NAT gateway and several zones."
+  type        = bool
+  default     = null
+}
+
 # --- Brokers
 
 variable "number_of_broker_nodes" {
@@ -193,6 +199,18 @@ variable "monitoring_security_group_ids" {
   default     = []
 }
 
+variable "egress_rules" {
+  description = "Further outgoing TCP connections, by a name of your choice, such as to the source of a link or to a schema registry. Each has a port or a range up to last_port, and one of cidr_block, security_group_id and prefix_list_id."
+  type = map(object({
+    port              = number
+    last_port         = optional(number)
+    cidr_block        = optional(string)
+    security_group_id = optional(string)
+    prefix_list_id    = optional(string)
+  }))
+  default = {}
+}
+
 # --- Bucket
 
 variable "secret_arns" {
@@ -265,7 +283,7 @@ variable "expected_load" {
 }
 
 variable "prices" {
-  description = "US dollars, for estimated_monthly_cost. Each replaces its entry in prices.json, the dated price sheet."
+  description = "US dollars, for estimated_monthly_cost. Each replaces its entry in prices.json, the dated price sheet. endpoint_hour is 0.01 for each zone."
   type = object({
     instance_hour   = optional(number)
     disk_gb_month   = optional(number)
@@ -276,6 +294,7 @@ variable "prices" {
     get_per_1000    = optional(number)
     cross_zone_gb   = optional(number)
     nat_hour        = optional(number)
+    endpoint_hour   = optional(number, 0.01)
   })
   default = {}
 

@@ -5,7 +5,7 @@ mock_provider "aws" {
     defaults = { names = ["eu-west-1a", "eu-west-1b", "eu-west-1c"] }
   }
   mock_data "aws_region" {
-    defaults = { name = "eu-west-1" }
+    defaults = { id = "eu-west-1", name = "eu-west-1" }
   }
   mock_data "aws_partition" {
     defaults = { partition = "aws" }
@@ -91,6 +91,29 @@ run "three_brokers_in_three_zones" {
   assert {
     condition     = length(split(",", output.bootstrap_brokers)) == 3
     error_message = "All brokers are named for bootstrap.servers."
+  }
+}
+
+run "every_zone_reaches_secrets_manager_by_itself" {
+  command = plan
+
+  assert {
+    condition     = module.network[0].secrets_manager_zones == tolist(["eu-west-1a", "eu-west-1b", "eu-west-1c"]) && output.estimated_monthly_cost.endpoints == 21.9
+    error_message = "Each zone has an endpoint, and its price counts."
+  }
+}
+
+run "a_vpc_without_a_nat_gateway_keeps_its_owners_endpoints" {
+  command   = plan
+  state_key = "empty"
+
+  variables {
+    enable_nat_gateway = false
+  }
+
+  assert {
+    condition     = length(module.network[0].secrets_manager_zones) == 0 && output.estimated_monthly_cost.endpoints == 0
+    error_message = "A second endpoint with private DNS would be rejected."
   }
 }
 

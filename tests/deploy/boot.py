@@ -166,8 +166,25 @@ def restore(cleanup, bucket):
     boot_with("RESTORE_BROKERS=1")
     identity, before = (data / "meta.properties").read_text(), points()
     boot_with("RESTORE_BROKERS=1")
+    change_image()
     assert (data / "meta.properties").read_text() == identity
     serve_until(cleanup, lambda: points() > before)
+
+
+def change_image():
+    """The user has other ids, and an earlier release's package has changed only the top directory."""
+    disk = inside("/var/lib/strandline")
+    files = [path for path in disk.rglob("*") if path.name != "lost+found"]
+    assert len(files) > 5
+    owner = disk.stat()
+    outside = inside("/etc/fstab")
+    (disk / "link").symlink_to("/etc/fstab")
+    for path in (*files, disk / "link"):
+        os.lchown(path, owner.st_uid + 1, owner.st_gid + 1)
+    inside("/var/lib/strandline-boot/broker.done").unlink()
+    boot("broker")
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in files} == {(owner.st_uid, owner.st_gid)}
+    assert outside.stat().st_uid == 0 and (disk / "lost+found").stat().st_uid == 0
 
 
 def grow(device):

@@ -2,7 +2,7 @@
 
 Usage: tests/deploy/run day-two    # which passes the programs, in a new network namespace
 
-The first state is written by OLD_MODULE, with the brokers OLD_STRANDLINE, of release 0.1.2.
+The first state is written by OLD_MODULE, with the brokers OLD_STRANDLINE, of release 0.1.2, and with provider 5.
 """
 
 import contextlib
@@ -68,7 +68,10 @@ class Deployment:
         shutil.rmtree(WORK / "module", ignore_errors=True)
         shutil.copytree(source, WORK / "module")
         self.write({})
-        run("terraform", "init", "-input=false", *([f"-plugin-dir={plugins}"] if (plugins := os.environ.get("PLUGINS")) else []))
+        self.use_provider(os.environ["OLD_PLUGINS"])
+
+    def use_provider(self, plugins):
+        return run("terraform", "init", "-upgrade", "-no-color", "-input=false", f"-plugin-dir={plugins}")
 
     def apply(self, **changes):
         self.inputs |= changes
@@ -120,6 +123,8 @@ def upgrade(deployment):
     zones, volumes = deployment.machines(lambda machine: machine.properties["broker.rack"]), deployment.volumes()
     text = deployment.apply(
         number_of_availability_zones=3,
+        enable_secrets_manager_endpoint=True,
+        egress_rules={"source": {"port": 9092, "cidr_block": "10.9.0.0/16"}},
         broker_node_storage_info={"volume_size": 300},
         broker_node_instance_type="m7i.xlarge",
         package_sha256=NEW,
@@ -129,6 +134,9 @@ def upgrade(deployment):
     )
     assert " 0 destroyed" in text and "bills every deleted record" in text and "keep their instance type" in text, text
     assert deployment.volumes() == dict.fromkeys(volumes, 300)
+    (endpoint,) = (one for one in deployment.ec2.describe_vpc_endpoints()["VpcEndpoints"] if one["VpcEndpointType"] == "Interface")
+    subnets = deployment.ec2.describe_subnets(SubnetIds=endpoint["SubnetIds"])["Subnets"]
+    assert len({subnet["AvailabilityZone"] for subnet in subnets}) == 3, subnets
     deployment.assert_stops()
 
     step("the brokers are replaced one at a time")
@@ -142,6 +150,15 @@ def upgrade(deployment):
     assert deployment.machines(lambda machine: machine.instance.instance_type) == ["m7i.xlarge"] * 4
     assert deployment.machines(lambda machine: machine.properties["broker.rack"]) == zones
     assert "Every broker is current" in deployment.operate("roll")
+
+
+def upgrade_provider(deployment):
+    step("provider 6 takes over the state, and outdates no broker")
+    assert "hashicorp/aws v6." in deployment.use_provider(os.environ["PLUGINS"])
+    text = deployment.apply()
+    assert " 0 destroyed" in text, text
+    assert "Every broker is current" in deployment.operate("roll")
+    deployment.assert_stops()
 
 
 def refuse_mistakes(deployment):
@@ -214,7 +231,7 @@ def main(cleanup):
     deployment.await_brokers()
     load = deployment.start_load()
     cleanup.callback(load.stop)
-    for change in (upgrade, refuse_mistakes, shrink, switch_architecture):
+    for change in (upgrade, upgrade_provider, refuse_mistakes, shrink, switch_architecture):
         change(deployment)
     load.verify()
     restore(deployment, load)

@@ -6,7 +6,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = ">= 5.100, < 7.0"
     }
   }
 }
@@ -77,4 +77,14 @@ module "strandline" {
 output "bootstrap_brokers" {
   description = "For bootstrap.servers."
   value       = module.strandline.bootstrap_brokers
+}
+
+output "secret_arns" {
+  description = "Secrets of the cluster: authority, admin, metrics."
+  value       = module.credentials.arns
+}
+
+output "server_properties" {
+  description = "Of each broker."
+  value       = module.strandline.server_properties
 }

@@ -6,7 +6,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = "~> 5.100"
+      version = ">= 5.100, < 7.0"
     }
   }
 }
@@ -92,4 +92,14 @@ output "bootstrap_brokers" {
 output "estimated_monthly_cost" {
   description = "US dollars a month by part."
   value       = module.strandline.estimated_monthly_cost
+}
+
+output "secret_arns" {
+  description = "Secrets of the cluster: authority, admin, metrics."
+  value       = module.credentials.arns
+}
+
+output "server_properties" {
+  description = "Of each broker."
+  value       = module.strandline.server_properties
 }

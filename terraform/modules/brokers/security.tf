@@ -75,3 +75,17 @@ resource "aws_vpc_security_group_egress_rule" "https" {
   from_port         = 443
   to_port           = 443
 }
+
+resource "aws_vpc_security_group_egress_rule" "further" {
+  for_each = var.egress_rules
+
+  security_group_id            = aws_security_group.brokers.id
+  description                  = each.key
+  cidr_ipv4                    = try(strcontains(each.value.cidr_block, ":"), false) ? null : each.value.cidr_block
+  cidr_ipv6                    = try(strcontains(each.value.cidr_block, ":"), false) ? each.value.cidr_block : null
+  referenced_security_group_id = each.value.security_group_id
+  prefix_list_id               = each.value.prefix_list_id
+  ip_protocol                  = "tcp"
+  from_port                    = each.value.port
+  to_port                      = coalesce(each.value.last_port, each.value.port)
+}

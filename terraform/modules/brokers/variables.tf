@@ -280,6 +280,40 @@ variable "monitoring_security_group_ids" {
   default     = []
 }
 
+variable "egress_rules" {
+  description = "Further outgoing TCP connections, by a name of your choice, such as to the source of a link or to a schema registry. Each has a port or a range up to last_port, and one of cidr_block, security_group_id and prefix_list_id."
+  type = map(object({
+    port              = number
+    last_port         = optional(number)
+    cidr_block        = optional(string)
+    security_group_id = optional(string)
+    prefix_list_id    = optional(string)
+  }))
+  default = {}
+
+  validation {
+    condition     = alltrue([for rule in values(var.egress_rules) : length(compact([rule.cidr_block, rule.security_group_id, rule.prefix_list_id])) == 1])
+    error_message = "Each of egress_rules must have exactly one of cidr_block, security_group_id and prefix_list_id."
+  }
+
+  validation {
+    condition     = alltrue([for rule in values(var.egress_rules) : rule.cidr_block == null || can(cidrhost(rule.cidr_block, 0))])
+    error_message = "The cidr_block of egress_rules must be a range, such as 10.1.0.0/16, or 10.1.2.3/32 for one host."
+  }
+
+  validation {
+    condition = alltrue([
+      for rule in values(var.egress_rules) : try(1 <= rule.port && rule.port <= coalesce(rule.last_port, rule.port) && coalesce(rule.last_port, rule.port) <= 65535, false)
+    ])
+    error_message = "The ports of egress_rules must be 1 to 65535, and last_port must not be below port."
+  }
+
+  validation {
+    condition     = alltrue([for name in keys(var.egress_rules) : can(regex("^[A-Za-z0-9 ._:/-]{1,255}$", name))])
+    error_message = "The names of egress_rules become descriptions in EC2, so use only letters, digits, spaces and ._:/-."
+  }
+}
+
 variable "tags" {
   description = "Tags of all resources."
   type        = map(string)

@@ -1,5 +1,7 @@
 locals {
   zones = { for index, zone in var.availability_zones : zone => index }
+  # A VPC without a NAT gateway needs further endpoints, which its owner creates.
+  has_secrets_endpoint = coalesce(var.enable_secrets_manager_endpoint, var.enable_nat_gateway && length(var.availability_zones) > 1)
 }
 
 resource "aws_vpc" "this" {
@@ -37,6 +39,42 @@ resource "aws_vpc_endpoint" "s3" {
   service_name      = "com.amazonaws.${var.region}.s3"
   route_table_ids   = [aws_route_table.private.id]
   tags              = merge(var.tags, { Name = "${var.name}-s3" })
+}
+
+# A broker reads its secrets at each start, which must not depend on another zone.
+resource "aws_vpc_endpoint" "secrets_manager" {
+  count = local.has_secrets_endpoint ? 1 : 0
+
+  vpc_id              = aws_vpc.this.id
+  vpc_endpoint_type   = "Interface"
+  service_name        = "com.amazonaws.${var.region}.secretsmanager"
+  subnet_ids          = [for subnet in aws_subnet.private : subnet.id]
+  security_group_ids  = [aws_security_group.endpoints[0].id]
+  private_dns_enabled = true
+  tags                = merge(var.tags, { Name = "${var.name}-secrets-manager" })
+
+  # The service's name leads to the endpoint as soon as it exists.
+  depends_on = [aws_vpc_security_group_ingress_rule.endpoints]
+}
+
+resource "aws_security_group" "endpoints" {
+  count = local.has_secrets_endpoint ? 1 : 0
+
+  name        = "${var.name}-endpoints"
+  description = "Interface endpoints of ${var.name}"
+  vpc_id      = aws_vpc.this.id
+  tags        = merge(var.tags, { Name = "${var.name}-endpoints" })
+}
+
+resource "aws_vpc_security_group_ingress_rule" "endpoints" {
+  count = local.has_secrets_endpoint ? 1 : 0
+
+  security_group_id = aws_security_group.endpoints[0].id
+  description       = "All hosts of the VPC"
+  cidr_ipv4         = var.vpc_cidr
+  ip_protocol       = "tcp"
+  from_port         = 443
+  to_port           = 443
 }
 
 # Only for the package at boot and for Systems Manager; records never pass it.

@@ -35,6 +35,12 @@ variable "enable_nat_gateway" {
   default     = true
 }
 
+variable "enable_secrets_manager_endpoint" {
+  description = "Reaches Secrets Manager by an endpoint in each zone, so that brokers also start while the NAT gateway's zone is down. null: with a NAT gateway and several zones."
+  type        = bool
+  default     = null
+}
+
 variable "tags" {
   description = "Tags of all resources."
   type        = map(string)

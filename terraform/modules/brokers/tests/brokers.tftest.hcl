@@ -81,6 +81,46 @@ run "nothing_is_open_to_everybody" {
   }
 }
 
+run "further_outgoing_connections_are_allowed_by_name" {
+  command = plan
+
+  variables {
+    egress_rules = {
+      source   = { port = 9092, last_port = 9098, cidr_block = "10.1.0.0/16" }
+      registry = { port = 8081, security_group_id = "sg-0123456789abcdef0" }
+      other    = { port = 9092, cidr_block = "2001:db8::/32" }
+    }
+  }
+
+  assert {
+    condition = [
+      for rule in values(aws_vpc_security_group_egress_rule.further) :
+      "${rule.from_port}-${rule.to_port} ${coalesce(rule.cidr_ipv4, "-")} ${coalesce(rule.cidr_ipv6, "-")} ${coalesce(rule.referenced_security_group_id, "-")}"
+    ] == ["9092-9092 - 2001:db8::/32 -", "8081-8081 - - sg-0123456789abcdef0", "9092-9098 10.1.0.0/16 - -"]
+    error_message = "Each rule has its ports and one destination."
+  }
+}
+
+run "an_outgoing_rule_without_a_destination_is_refused" {
+  command = plan
+
+  variables {
+    egress_rules = { source = { port = 9092 } }
+  }
+
+  expect_failures = [var.egress_rules]
+}
+
+run "an_outgoing_rule_with_reversed_ports_is_refused" {
+  command = plan
+
+  variables {
+    egress_rules = { source = { port = 9092, last_port = 9091, cidr_block = "10.1.0.0/16" } }
+  }
+
+  expect_failures = [var.egress_rules]
+}
+
 run "the_role_reads_the_clusters_own_secrets" {
   command = plan
 
