@@ -204,6 +204,7 @@ async fn a_partition_without_a_committed_offset_counts_in_the_lag_and_in_its_met
                     let own = page.lines().filter(|line| line.contains(&label));
                     lines.extend(own.map(|line| {
                         line.replace(&label, " ")
+                            .replace(&format!(",consumergroup=\"{group}\""), "")
                             .replace("kafka_consumergroup_", "")
                     }));
                 }
