@@ -72,7 +72,7 @@ check_consumer_group() {
     local tool=(consumer-groups consumer.group.ConsumerGroupCommand) view
     local consumer=(consumer.ConsoleConsumer --group readers --from-beginning --command-property group.protocol=consumer)
     check "consumer group: every record" reads_all_jobs java_tool "${consumer[@]}"
-    launch member jvm -cp "$CACHE/kafka/*" "org.apache.kafka.tools.${consumer[0]}" --bootstrap-server "$BOOTSTRAP" "${consumer[@]:1}" --include 'job.*'
+    launch member jvm -cp "${KAFKA_JARS:-$CACHE/kafka}/*" "org.apache.kafka.tools.${consumer[0]}" --bootstrap-server "$BOOTSTRAP" "${consumer[@]:1}" --include 'job.*'
     check "consumer group: a member" wait_for expect 'jobs:0,1 .* jobs:0,1' built_in consumer-groups --describe --group readers --members --verbose
     check "client metrics: the member's are exported" wait_for exports '^kafka_client_consumer_.*client_software_name="apache-kafka-java"'
     for view in --offsets --members --state; do
@@ -96,7 +96,7 @@ check_share_group() {
     check "share group: an invalid topic" not built_in console-share-consumer --topic 'a b' --timeout-ms 1000
     check "share group: lag" exports '^kafka_sharegroup_lag.* [1-9]'
     check "share group: every record, with the built-in tool" reads_all_jobs built_in console-share-consumer --group workers
-    launch member jvm -cp "$CACHE/kafka/*" org.apache.kafka.tools.consumer.ConsoleShareConsumer --bootstrap-server "$BOOTSTRAP" --group workers --topic jobs
+    launch member jvm -cp "${KAFKA_JARS:-$CACHE/kafka}/*" org.apache.kafka.tools.consumer.ConsoleShareConsumer --bootstrap-server "$BOOTSTRAP" --group workers --topic jobs
     check "share group: a member" wait_for expect 'jobs:0,1' built_in share-groups --describe --group workers --members
     for view in --offsets --members --state; do
         check "share group: describe $view" both_print "${tool[@]}" --describe --group workers $view

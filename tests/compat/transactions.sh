@@ -32,7 +32,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"
 
 # copier PARTITION TRANSACTION_SIZE: Kafka's copier in the background. A third of its transactions is aborted.
 copier() {
-    launch "copier-$1" jvm -cp "$CACHE/kafka/*" $T.TransactionalMessageCopier --broker-list "$BOOTSTRAP" --input-topic input --input-partition "$1" \
+    launch "copier-$1" jvm -cp "${KAFKA_JARS:-$CACHE/kafka}/*" $T.TransactionalMessageCopier --broker-list "$BOOTSTRAP" --input-topic input --input-partition "$1" \
         --output-topic output --consumer-group copiers --transactional-id "copier-$1" --transaction-size "$2" --enable-random-aborts
 }
 
@@ -75,7 +75,7 @@ copied_while_brokers_die() {
     done
     # A copier asks for its position first; a transaction of the killed one would hold that back until it times out.
     for partition in 0 1 2; do
-        launch "end-$partition" jvm -cp "$CACHE/kafka/*" $T.TransactionsCommand --bootstrap-server "$BOOTSTRAP" forceTerminateTransaction --transactionalId "copier-$partition"
+        launch "end-$partition" jvm -cp "${KAFKA_JARS:-$CACHE/kafka}/*" $T.TransactionsCommand --bootstrap-server "$BOOTSTRAP" forceTerminateTransaction --transactionalId "copier-$partition"
     done
     for partition in 0 1 2; do
         check "transactions: forceTerminateTransaction of copier $partition" ends_well "end-$partition"

@@ -20,6 +20,7 @@ def maven(artifact: str) -> str:
 # For each row of the page: the file with the pin, and a pattern for the text before the version.
 PINS = {
     "Java client": ("pom.xml", maven("kafka-tools")),
+    "newest Java client": ("ecosystem/kafka44/pom.xml", maven("kafka-tools")),
     # The suite pins a crate, and only a comment names the librdkafka inside it. Another crate therefore fails this pattern.
     "librdkafka": ("librdkafka.sh", r"with librdkafka (?=.*\nRDKAFKA_SYS=4\.11\.1\n)"),
     "Sarama": ("sarama.sh", "SARAMA=v"),
@@ -32,6 +33,8 @@ PINS = {
     "Kafka Streams": ("ecosystem/streams/pom.xml", maven("kafka-streams")),
     "Flink": ("ecosystem/flink/pom.xml", maven("flink-clients")),
     "Flink's Kafka connector": ("ecosystem/flink/pom.xml", maven("flink-connector-kafka")),
+    "Spark Structured Streaming": ("ecosystem/spark/pom.xml", maven("spark-sql-kafka-0-10_2.13")),
+    "Spring Kafka": ("ecosystem/spring/pom.xml", maven("spring-kafka")),
     "Apicurio Registry": ("ecosystem/registry.sh", "apicurio-registry-app:"),
     "KMinion": ("ecosystem/exporters.sh", "kminion/v2@v"),
     "kafka_exporter": ("ecosystem/exporters.sh", "kafka_exporter@v"),

@@ -4,7 +4,7 @@
   <artifactId>flink-peer</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
-  <!-- Flink and its Kafka connector as jars, for the scale suite. -->
+  <!-- Flink and its Kafka connector as jars, for the scale suite and the suite `frameworks`. -->
   <dependencies>
     <dependency><groupId>org.apache.flink</groupId><artifactId>flink-clients</artifactId><version>2.0.0</version></dependency>
     <dependency><groupId>org.apache.flink</groupId><artifactId>flink-connector-base</artifactId><version>2.0.0</version></dependency>
