@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
+use strandline_node::runtime::clock::now_ms;
 use strandline_quorum::Quorum;
 use strandline_types::BrokerId;
 use uuid::Uuid;
@@ -24,7 +25,9 @@ impl Successor {
         let mut images = quorum.subscribe();
         let earlier = |image: &ClusterImage| {
             let lease = image.stop_lease(self.node);
-            lease.filter(|lease| lease.incarnation != self.incarnation)
+            lease.filter(|lease| {
+                lease.incarnation != self.incarnation && lease.expires_ms > now_ms()
+            })
         };
         while images
             .wait_for(|image| earlier(image).is_some())

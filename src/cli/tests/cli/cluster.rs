@@ -108,21 +108,49 @@ fn a_broker_is_added_missed_and_decommissioned() {
     status_is(3, "broker 2 is down");
 }
 
-#[test]
-fn can_stop_recognises_a_controller_whatever_the_words_of_its_error() {
-    let controller = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let http = format!("--http={}", controller.local_addr().unwrap());
+/// The address of a server whose status and body follow from the line of the request.
+fn serve(respond: impl Fn(&str) -> (&'static str, String) + Send + 'static) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
-        for mut stream in controller.incoming().flatten() {
+        for mut stream in listener.incoming().flatten() {
             let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+            let (status, body) = respond(&head.next().unwrap_or_default());
             head.find(String::is_empty);
-            let body = r#"{"reason":"ask a broker"}"#;
             let _ = write!(
                 stream,
-                "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}"
+                "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}"
             );
         }
     });
+    address
+}
+
+#[test]
+fn a_lease_that_one_broker_forbids_is_asked_of_the_others() {
+    let verdict = |obstacles: &[&str]| {
+        let can_stop = obstacles.is_empty();
+        serde_json::json!({"node": 1, "can_stop": can_stop, "obstacles": obstacles, "warnings": []})
+            .to_string()
+    };
+    let remote = serve(move |request| {
+        if request.starts_with("POST") {
+            ("403 Forbidden", String::new())
+        } else {
+            ("200 OK", verdict(&[]))
+        }
+    });
+    let own = serve(move |_| ("200 OK", verdict(&["node 2 has the lease to stop"])));
+    let http = format!("--http={remote},{own}");
+    let result = Node::new().run(&["cluster", "can-stop", "1", "--lease", &http]);
+    let text = result.unwrap_err();
+    assert!(text.contains("node 2 has the lease"), "{text}");
+}
+
+#[test]
+fn can_stop_recognises_a_controller_whatever_the_words_of_its_error() {
+    let controller = serve(|_| ("404 Not Found", r#"{"reason":"ask a broker"}"#.into()));
+    let http = format!("--http={controller}");
     let error = Node::new()
         .run(&["cluster", "can-stop", "1", &http])
         .unwrap_err();
