@@ -185,5 +185,5 @@ async fn the_series_of_partitions_have_a_limit_and_keep_their_sums() {
         };
         counts.push(page.lines().filter(is_limited).count());
     }
-    assert_eq!(counts, [87, 87]);
+    assert_eq!(counts, [88, 88]);
 }

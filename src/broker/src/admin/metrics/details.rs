@@ -1,7 +1,7 @@
 //! Series for single partitions and topics, under the names of Kafka and of `kafka_exporter`.
 //!
 //! Each family has at most `strandline.metrics.max.partitions` series, for the first names, with the
-//! internal topics last. The rest is summed under the name `(other)`, so totals and alerts hold.
+//! internal topics last. One series with the name `(other)` stands for the rest, apart from offsets.
 
 use std::sync::Arc;
 
@@ -23,9 +23,11 @@ struct Led<'a> {
     min_isr: usize,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy)]
 enum Rest {
     Summed,
+    /// 1 only if every partition has 1.
+    Least,
     /// A sum would mean nothing.
     Omitted,
 }
@@ -72,7 +74,7 @@ const OF_LEADERS: [(&str, &str, Rest, ReadLed); 9] = [
     (
         "kafka_topic_partition_leader_is_preferred",
         "1 if this broker is the preferred leader.",
-        Rest::Omitted,
+        Rest::Least,
         |led| f64::from(led.state.replicas.first() == led.state.leader.as_ref()),
     ),
     (
@@ -189,10 +191,14 @@ fn by_partition<'a>(
         let number = name.partition.to_string();
         family.sample(&[("topic", &name.topic), ("partition", &number)], value);
     }
-    if rest == Rest::Summed
-        && let Some(sum) = values.map(|(_, value)| value).reduce(|a, b| a + b)
-    {
-        family.sample(&[("topic", OTHER), ("partition", OTHER)], sum);
+    let values = values.map(|(_, value)| value);
+    let of_rest = match rest {
+        Rest::Summed => values.reduce(|a, b| a + b),
+        Rest::Least => values.reduce(f64::min),
+        Rest::Omitted => None,
+    };
+    if let Some(value) = of_rest {
+        family.sample(&[("topic", OTHER), ("partition", OTHER)], value);
     }
 }
 
