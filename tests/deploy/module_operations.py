@@ -62,6 +62,8 @@ class Deployment:
 
     def write(self, changes):
         provider = {"region": "eu-west-1", "skip_credentials_validation": True, "skip_metadata_api_check": True, "s3_use_path_style": True}
+        # Provider 6 would put the account's id in front of the simulator's address.
+        provider["skip_requesting_account_id"] = True
         (WORK / "main.tf.json").write_text(json.dumps({"provider": {"aws": provider}, "module": {"orders": self.inputs | changes}}))
 
     def use_module(self, source):
