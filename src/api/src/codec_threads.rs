@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use strandline_replica::partition::Partition;
 use strandline_wire::ErrorCode;
-use strandline_wire::batch::BatchHeader;
+use strandline_wire::batch::{BatchHeader, DecompressionLimits};
 use strandline_wire::compression::Compression;
 use strandline_wire::produce::ProducePartitionResponse;
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
 use super::Call;
-use super::validation::{Validated, validate, validate_small};
+use super::validation::{Validated, decompression_limits, validate, validate_small};
 
 /// Bytes that may come out of a compressed batch that is checked where it arrived: a millisecond's work for the slowest codec.
 const MOST_PLAIN_BYTES: u64 = 512 << 10;
@@ -31,9 +31,15 @@ pub(crate) async fn validated(
     partition: &Arc<Partition>,
     records: Bytes,
 ) -> Validated {
+    let is_compressed = !is_plain(&records);
+    let limits = if is_compressed {
+        decompression_limits(call, partition)
+    } else {
+        DecompressionLimits::WIDEST
+    };
     if !is_recompressed(partition, &records) {
-        let began = (!is_plain(&records)).then(Instant::now);
-        if let Some(checked) = validate_small(partition, &records, MOST_PLAIN_BYTES) {
+        let began = is_compressed.then(Instant::now);
+        if let Some(checked) = validate_small(partition, &records, limits, MOST_PLAIN_BYTES) {
             if let Some(began) = began {
                 count_as_operations(began.elapsed()).await;
             }
@@ -41,7 +47,7 @@ pub(crate) async fn validated(
         }
     }
     // Boxed: every produce request would otherwise carry the state of this wait.
-    let checked = Box::pin(validated_in_turn(call, partition.clone(), records)).await;
+    let checked = Box::pin(validated_in_turn(call, partition.clone(), records, limits)).await;
     checked.unwrap_or_else(|error| {
         let code = ErrorCode::UnknownServerError;
         let failed = ProducePartitionResponse::error(0, code, Some(error.to_string()));
@@ -64,12 +70,13 @@ async fn validated_in_turn(
     call: &Call,
     partition: Arc<Partition>,
     records: Bytes,
+    limits: DecompressionLimits,
 ) -> Result<Validated, JoinError> {
     let lanes = call.lanes();
     if !lanes.large_batches.has_free_turn() && records.len() as u64 <= MEDIUM_PLAIN_BYTES {
         let partition = partition.clone();
         let records = records.clone();
-        let check = move || validate_small(&partition, &records, MEDIUM_PLAIN_BYTES);
+        let check = move || validate_small(&partition, &records, limits, MEDIUM_PLAIN_BYTES);
         if let Some(checked) = lanes.medium_batches.run(&call.peer, check).await? {
             return Ok(checked);
         }
@@ -77,7 +84,7 @@ async fn validated_in_turn(
     let turn = lanes.large_batches.take(&call.peer).await;
     let check = move || {
         let _turn = turn;
-        validate(&partition, &records)
+        validate(&partition, &records, limits)
     };
     // Dead letters are built within the same turns.
     in_turn(&call.services.memory.codecs, check).await

@@ -171,6 +171,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
             let (own, broker) = (image.configs(&resource), call.services.node.config());
             let described = defs
                 .into_iter()
+                .filter(|def| def.is_shown(own))
                 .map(|def| describe_resource(def, own, source, &broker));
             Ok(described.map(named).collect())
         }

@@ -1,15 +1,17 @@
 //! Checks a batch of a producer against its topic's settings.
 
 use bytes::Bytes;
-use strandline_metadata::config::TopicConfig;
+use strandline_metadata::config::{TopicConfig, topic_value};
 use strandline_node::runtime::clock::now_ms;
 use strandline_replica::partition::Partition;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{
-    BatchError, BatchRules, TimestampType, ValidatedBatch, validate_batch, validate_small_batch,
+    BatchError, BatchRules, DecompressionLimits, TimestampType, ValidatedBatch,
 };
 use strandline_wire::compression::Compression;
 use strandline_wire::produce::ProducePartitionResponse;
+
+use super::Call;
 
 fn rules(config: &TopicConfig) -> BatchRules {
     let compression = match config.compression_type.as_str() {
@@ -34,8 +36,28 @@ fn rules(config: &TopicConfig) -> BatchRules {
 
 pub(crate) type Validated = Result<ValidatedBatch, Box<ProducePartitionResponse>>;
 
-pub(crate) fn validate(partition: &Partition, records: &Bytes) -> Validated {
-    let checked = validate_batch(records, &rules(&partition.config()), now_ms());
+/// The limits of a compressed batch for the partition's topic.
+pub(crate) fn decompression_limits(call: &Call, partition: &Partition) -> DecompressionLimits {
+    let image = call.image();
+    let overrides = image.topic_configs(&partition.topic_partition.topic);
+    let value = topic_value(
+        "max.decompressed.message.bytes",
+        overrides,
+        &call.services.node.config(),
+    );
+    let record_bytes = value.and_then(|value| value.trim().parse().ok());
+    DecompressionLimits {
+        record_bytes: record_bytes.unwrap_or(u64::MAX),
+        ..DecompressionLimits::WIDEST
+    }
+}
+
+pub(crate) fn validate(
+    partition: &Partition,
+    records: &Bytes,
+    limits: DecompressionLimits,
+) -> Validated {
+    let checked = limits.validate(records, &rules(&partition.config()), now_ms());
     answered(partition, checked)
 }
 
@@ -43,10 +65,15 @@ pub(crate) fn validate(partition: &Partition, records: &Bytes) -> Validated {
 pub(crate) fn validate_small(
     partition: &Partition,
     records: &Bytes,
+    limits: DecompressionLimits,
     most_plain_bytes: u64,
 ) -> Option<Validated> {
+    let limits = DecompressionLimits {
+        batch_bytes: most_plain_bytes,
+        ..limits
+    };
     let rules = rules(&partition.config());
-    let checked = validate_small_batch(records, &rules, now_ms(), most_plain_bytes)?;
+    let checked = limits.validate_if_small(records, &rules, now_ms())?;
     Some(answered(partition, checked))
 }
 

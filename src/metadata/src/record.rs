@@ -16,7 +16,7 @@ use thiserror::Error;
 use crate::SegmentBundle;
 use crate::balancing::BalancingRecord;
 use crate::config::dead_letters;
-use crate::features::{LEVEL_3, LEVEL_4};
+use crate::features::{LEVEL_3, LEVEL_4, LEVEL_5};
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
 use crate::recovery::RecoveryRecord;
@@ -204,6 +204,15 @@ pub enum MetadataRecord {
     Balancing(#[n(0)] BalancingRecord),
 }
 
+/// An earlier release rejects every change of a topic or group that has a key of Kafka 4.4.
+fn is_key_of_level_5(resource: &ConfigResource, key: &str) -> bool {
+    match resource {
+        ConfigResource::Topic(_) => key == "max.decompressed.message.bytes",
+        ConfigResource::Group(_) => crate::config::group_def(key).is_some_and(|def| def.internal),
+        _ => false,
+    }
+}
+
 impl MetadataRecord {
     /// The level of `strandline.version` that has this record with all its fields. A record is not written below it.
     pub fn level(&self) -> i16 {
@@ -216,6 +225,11 @@ impl MetadataRecord {
             } if key.starts_with(dead_letters::KEY_PREFIX) || key == crate::config::RELAY_KEY => {
                 LEVEL_4
             }
+            Self::Config {
+                resource,
+                key,
+                value: Some(_),
+            } if is_key_of_level_5(resource, key) => LEVEL_5,
             Self::ClusterId(_)
             | Self::Broker(_)
             | Self::UnregisterBroker(_)

@@ -29,6 +29,14 @@ SHOWN_HERE_ONLY = {
     "unclean.leader.election.interval.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
     "allow.everyone.if.no.acl.found", "super.users",
 }
+OF_KAFKA_4_4 = {
+    "group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.share.dlq.manager.class.name",
+    "group.streams.acceptable.recovery.lag", "group.streams.assignor.offload.enable", "group.streams.assignors",
+    "group.streams.max.warmup.replicas", "group.streams.min.task.offset.interval.ms", "group.streams.num.warmup.replicas",
+    "group.streams.rack.aware.assignment.tags", "group.streams.task.offset.interval.ms",
+    "group.streams.topology.description.plugin.class", "max.decompressed.message.bytes",
+    "sasl.oauthbearer.allow.unverified.audience", "sasl.oauthbearer.allow.unverified.issuer",
+}
 # Keys of brokers that take their value from a key with a coarser unit.
 OF_ANOTHER_UNIT = {"log.retention.ms", "log.retention.minutes", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms"}
 BROKER, BROKER_LOGGER = 4, 8
@@ -67,6 +75,8 @@ def configs(d):
     if kind == BROKER and d.kafkas == "<absent>" and field == "Configs":
         if any(name.startswith("strandline.") for name in names):
             return "the `strandline.` keys"
+        if names & OF_KAFKA_4_4:
+            return "The settings of Kafka 4.4 are accepted"
         if names & SHOWN_HERE_ONLY:
             return "keys that Kafka keeps to itself"
     return None

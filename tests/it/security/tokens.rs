@@ -119,6 +119,36 @@ async fn a_signed_token_logs_its_user_in_until_it_ends_and_keys_may_change() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unverified_audience_is_allowed_only_while_none_is_expected() {
+    let files = tempfile::TempDir::new().unwrap();
+    let (keys, shown) = (files.path().join("keys.json"), files.path().join("token"));
+    let url = |path: &std::path::Path| format!("file://{}", path.display());
+    let issuer = Issuer::new("known");
+    issuer.publish(&keys);
+    std::fs::write(&shown, issuer.token(600)).unwrap();
+    let bearer = security(&[
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "OAUTHBEARER"),
+        ("sasl.oauthbearer.token.endpoint.url", &url(&shown)),
+    ]);
+    for (allowed, expected, admits) in [
+        ("true", "", true),
+        ("false", "", false),
+        ("true", "another", false),
+    ] {
+        let broker = start_with_users(&[
+            ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"),
+            ("sasl.oauthbearer.jwks.endpoint.url", &url(&keys)),
+            ("sasl.oauthbearer.expected.audience", expected),
+            ("sasl.oauthbearer.allow.unverified.audience", allowed),
+        ])
+        .await;
+        let is_in = is_admitted(&broker.address(), &bearer).await;
+        assert_eq!(is_in, admits, "{allowed}, {expected}");
+    }
+}
+
 /// The settings have the prefix of their mechanism, as in Kafka's documentation.
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_with_unknown_keys_do_not_flood_their_issuer_and_the_audience_of_a_mechanism_counts()

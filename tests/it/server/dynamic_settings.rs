@@ -166,6 +166,7 @@ async fn a_setting_without_a_row_is_reported() {
             crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
             ("follower.fetch.last.tiered.offset.enable", "false"),
+            ("max.decompressed.message.bytes", "2000"),
             ("remote.list.offsets.request.timeout.ms", "100"),
             ("strandline.log.dir.eviction.during.outage", "true"),
             ("strandline.log.dir.eviction.percent", "0"),

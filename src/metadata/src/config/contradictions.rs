@@ -136,7 +136,7 @@ pub(super) fn rules() -> Vec<String> {
         "tiered storage turned off (`remote.log.storage.system.enable`) while topics use it",
         "of groups: a session's or heartbeat's default outside of its minimum and maximum, or a heartbeat that is not below \
          the session",
-        "`group.consumer.assignors` or `group.share.assignors` with an assignor that is not built in",
+        "`group.*.assignors` with an assignor that is not built in",
         "with tiered storage: `log.local.retention.*` above `log.retention.*`, `log.remote.copy.lag.*` above the local retention",
         "`max.connections.per.ip=0` without `max.connections.per.ip.overrides`",
         "`log.dirs` one of which lies within another; `strandline.remote.cache.dir` or a store in a local directory that \
@@ -197,13 +197,14 @@ fn nothing_kept(config: &BrokerConfig, found: &mut Vec<Contradiction>) {
 /// A Java plug-in cannot run, and another assignor in its place would be a surprise.
 fn unknown_assignors(config: &BrokerConfig, found: &mut Vec<Contradiction>) {
     const PACKAGE: &str = "org.apache.kafka.coordinator.group.assignor.";
-    let built_in: [(_, &[_], &[_]); 2] = [
+    let built_in: [(_, &[_], &[_]); 3] = [
         (
             "group.consumer.assignors",
             &["uniform", "range"],
             &["UniformAssignor", "RangeAssignor"],
         ),
         ("group.share.assignors", &["simple"], &["SimpleAssignor"]),
+        ("group.streams.assignors", &["sticky"], &[]),
     ];
     for (key, names, classes) in built_in {
         let is_known = |name: &&str| {

@@ -1,11 +1,9 @@
-//! The definitions, read once from the data files: Kafka 4.3.1's keys, and strandline's own.
+//! The definitions, read once from the data files: Kafka 4.4's keys, and strandline's own.
 
 use super::ranges;
 use super::topic::ThrottledReplicas;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
-
-use super::dead_letters::TOPIC_ENABLE_KEY;
 
 /// A key's type, with Kafka's number for it in `DescribeConfigs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,14 +165,15 @@ fn edit_distance(a: &str, b: &str) -> usize {
 }
 
 impl ConfigDef {
-    /// Whether clients see the key of a topic with these overrides. They see keys that Kafka 4.3 lacks only where
-    /// set, because some tools copy every key to a Kafka cluster.
+    /// Whether clients see the key of a topic or group with these overrides. They see keys that Kafka 4.3 lacks
+    /// only where set, because some tools copy every key to a Kafka cluster.
     pub fn is_shown(&self, overrides: &BTreeMap<String, String>) -> bool {
-        !self.internal || self.is_unknown_to_kafka() && overrides.contains_key(&self.name)
+        !self.internal || !self.is_hidden() && overrides.contains_key(&self.name)
     }
 
-    pub(super) fn is_unknown_to_kafka(&self) -> bool {
-        self.name.starts_with("strandline.") || self.name == TOPIC_ENABLE_KEY
+    /// Whether neither clients nor the manual ever show the key.
+    pub(super) fn is_hidden(&self) -> bool {
+        self.internal && self.name.starts_with("internal.")
     }
 
     /// Whether a value must not be shown.

@@ -110,14 +110,17 @@ impl TopicConfig {
         let boolean = |key: &str| text(key).trim().eq_ignore_ascii_case("true");
         // Checked when it was set.
         let replicas = |key: &str| ThrottledReplicas::parse(&text(key)).unwrap_or_default();
-        let or = |value: i64, fallback: i64| if value == -2 { fallback } else { value };
         let policy = text("cleanup.policy");
         let has = |name: &str| policy.split(',').any(|p| p.trim() == name);
         let retention_ms = number("retention.ms");
         let retention_bytes = number("retention.bytes");
         // A broker's default yields to the topic's broader limit. The topic's own value is validated.
         let within = |key: &str, limit: i64| {
-            let value = or(number(key), limit);
+            let value = match number(key) {
+                -2 => limit,
+                -1 if key.starts_with("remote.copy.lag.") => limit,
+                value => value,
+            };
             let exceeds = limit >= 0 && (value > limit || value == -1 && key.starts_with("local."));
             if exceeds && !overrides.contains_key(key) {
                 limit
@@ -127,6 +130,12 @@ impl TopicConfig {
         };
         let local_retention_ms = within("local.retention.ms", retention_ms);
         let local_retention_bytes = within("local.retention.bytes", retention_bytes);
+        let remote_copy_lag_ms = within("remote.copy.lag.ms", local_retention_ms);
+        // These two values are the defaults of Kafka 4.4, which then copies at once.
+        let remote_copy_lag_bytes = match (remote_copy_lag_ms, number("remote.copy.lag.bytes")) {
+            (0, -1) => 0,
+            _ => within("remote.copy.lag.bytes", local_retention_bytes),
+        };
         let internal_segment = overrides
             .get("internal.segment.bytes")
             .and_then(|v| v.parse().ok());
@@ -162,8 +171,8 @@ impl TopicConfig {
             remote_log_delete_on_disable: boolean("remote.log.delete.on.disable"),
             local_retention_ms,
             local_retention_bytes,
-            remote_copy_lag_ms: within("remote.copy.lag.ms", local_retention_ms),
-            remote_copy_lag_bytes: within("remote.copy.lag.bytes", local_retention_bytes),
+            remote_copy_lag_ms,
+            remote_copy_lag_bytes,
             leader_replication_throttled_replicas: replicas(
                 "leader.replication.throttled.replicas",
             ),
@@ -434,6 +443,28 @@ mod tests {
         }
         let own = map(&[ON, ("retention.ms", "1000"), ("local.retention.ms", "5000")]);
         assert!(validate_topic_configs(&own, None, &broker, true).is_err());
+    }
+
+    #[test]
+    fn a_copy_lag_of_minus_one_means_what_it_means_in_kafka() {
+        for (ms, bytes, expected) in [
+            ("0", "-1", (0, 0)),
+            ("-1", "-1", (500, 700)),
+            ("100", "-1", (100, 700)),
+            ("-1", "0", (500, 0)),
+            ("0", "-2", (0, 700)),
+        ] {
+            let overrides = [
+                ("local.retention.ms", "500"),
+                ("local.retention.bytes", "700"),
+                ("remote.copy.lag.ms", ms),
+                ("remote.copy.lag.bytes", bytes),
+            ];
+            let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let config = TopicConfig::resolve(&overrides.into(), &BrokerConfig::default());
+            let lags = (config.remote_copy_lag_ms, config.remote_copy_lag_bytes);
+            assert_eq!(lags, expected, "{ms} ms, {bytes} bytes");
+        }
     }
 
     #[test]

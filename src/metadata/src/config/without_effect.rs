@@ -25,6 +25,22 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("share.fetch.purgatory.", PURGATORY),
     ("group.share.persister.class.name", PLUGINS),
+    ("group.share.dlq.manager.class.name", PLUGINS),
+    ("group.streams.topology.description.plugin.class", PLUGINS),
+    ("group.consumer.assignor.offload.enable", OFFLOAD),
+    ("group.share.assignor.offload.enable", OFFLOAD),
+    ("group.streams.assignor.offload.enable", OFFLOAD),
+    ("group.streams.acceptable.recovery.lag", WARM_UP),
+    ("group.streams.num.warmup.replicas", WARM_UP),
+    ("group.streams.task.offset.interval.ms", WARM_UP),
+    (
+        "group.streams.rack.aware.assignment.tags",
+        "the sticky assignor ignores the tags of clients",
+    ),
+    (
+        "sasl.oauthbearer.allow.unverified.issuer",
+        "the issuer of a token is checked only if sasl.oauthbearer.expected.issuer is set",
+    ),
     ("group.coordinator.append.linger.ms", LINGER),
     ("group.coordinator.background.threads", COORDINATOR_THREADS),
     ("group.coordinator.cached.buffer.max.bytes", NO_BUFFER),
@@ -225,6 +241,8 @@ const REASONS: &[(&str, &str)] = &[
 ];
 const BUILT_IN: &str = "tiered storage is built in (strandline.remote.*)";
 const COORDINATOR_THREADS: &str = "coordinators are tasks on the broker's shared threads";
+const OFFLOAD: &str = "a coordinator computes its assignments itself";
+const WARM_UP: &str = "the sticky assignor creates no warm-up tasks";
 const LINGER: &str =
     "a coordinator appends at once, and gathers records only while earlier appends are in flight";
 const NO_BUFFER: &str = "a coordinator keeps no buffer between its appends";

@@ -44,6 +44,8 @@ pub struct SaslSettings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenSettings {
     rules: TokenRules,
+    /// `sasl.oauthbearer.allow.unverified.audience`
+    allows_any_audience: bool,
     /// `sasl.oauthbearer.jwks.endpoint.url`
     pub keys_at: Place,
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
@@ -185,6 +187,8 @@ impl TokenSettings {
                 skew: Duration::from_secs(number("sasl.oauthbearer.clock.skew.seconds")),
                 subject_claim: text("sasl.oauthbearer.sub.claim.name").unwrap_or("sub".into()),
             },
+            allows_any_audience: text("sasl.oauthbearer.allow.unverified.audience")
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
             keys_at: keys_at
                 .map_err(|error| ("oauthbearer.sasl.jaas.config", error.to_string()))?,
             refresh: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
@@ -243,7 +247,12 @@ impl Credentials for Users<'_> {
         let Some(settings) = &self.settings.tokens else {
             return Err(TokenError::UnknownKey(String::new()));
         };
-        let bearer = settings.rules.check(token, &self.keys.get());
+        let keys = self.keys.get();
+        let bearer = if settings.allows_any_audience {
+            settings.rules.check_for_any_audience(token, &keys)
+        } else {
+            settings.rules.check(token, &keys)
+        };
         if matches!(bearer, Err(TokenError::UnknownKey(_))) {
             self.keys.miss();
         }

@@ -70,10 +70,27 @@ pub enum TokenError {
 
 impl TokenRules {
     pub fn check(&self, token: &str, keys: &TokenKeys) -> Result<Bearer, TokenError> {
-        let claims = signed_claims(token, keys)?;
+        self.check_claims(&signed_claims(token, keys)?)
+    }
+
+    /// The same, but a token may name any audience while none is expected.
+    #[doc(hidden)]
+    pub fn check_for_any_audience(
+        &self,
+        token: &str,
+        keys: &TokenKeys,
+    ) -> Result<Bearer, TokenError> {
+        let mut claims = signed_claims(token, keys)?;
+        if self.audiences.is_empty() {
+            claims.remove("aud");
+        }
+        self.check_claims(&claims)
+    }
+
+    fn check_claims(&self, claims: &Claims) -> Result<Bearer, TokenError> {
         let refused = |reason: &str| TokenError::Refused(reason.into());
-        let lifetime = self.lifetime(&claims).map_err(refused)?;
-        self.check_parties(&claims).map_err(refused)?;
+        let lifetime = self.lifetime(claims).map_err(refused)?;
+        self.check_parties(claims).map_err(refused)?;
         let user = claims.get(&self.subject_claim).and_then(Value::as_str);
         let user = user.filter(|user| !user.trim().is_empty());
         let user = user.ok_or_else(|| TokenError::Subject(self.subject_claim.clone()))?;

@@ -24,6 +24,8 @@ pub use header::{
 };
 pub use marker::{EndTransactionMarker, TransactionResult};
 pub use record::{Record, RecordError, RecordHeader, RecordView, Records};
+#[doc(hidden)]
+pub use validate::DecompressionLimits;
 pub use validate::{
     BatchError, BatchOrigin, BatchRules, ValidatedBatch, split_batches, validate_batch,
     validate_small_batch, verify_crc,

@@ -33,6 +33,11 @@ impl RecordError {
             _ => false,
         }
     }
+
+    /// Whether a record is longer than [`Records::limit_compressed_records`] allows.
+    pub(super) fn exceeds_record_limit(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::FileTooLarge)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +110,8 @@ pub struct Records<'a> {
     gathered: Bytes,
     /// No record may be longer than this.
     plausible_bytes: u64,
+    /// Whether a topic's setting has lowered `plausible_bytes`.
+    is_limited: bool,
 }
 
 impl<'a> Records<'a> {
@@ -142,6 +149,15 @@ impl<'a> Records<'a> {
             shown: 0,
             gathered: Bytes::new(),
             plausible_bytes,
+            is_limited: false,
+        }
+    }
+
+    /// Rejects a compressed record of more than `bytes` by its declared length, before it is decompressed.
+    pub(super) fn limit_compressed_records(&mut self, bytes: u64) {
+        if matches!(self.input, Input::Compressed(_)) && bytes < self.plausible_bytes {
+            self.plausible_bytes = bytes;
+            self.is_limited = true;
         }
     }
 
@@ -233,6 +249,10 @@ impl<'a> Records<'a> {
         let length = self.input.varint()?;
         match usize::try_from(length) {
             Ok(length) if length as u64 <= self.plausible_bytes => Ok(length),
+            Ok(_) if self.is_limited => Err(RecordError::Io(io::Error::new(
+                io::ErrorKind::FileTooLarge,
+                "a record exceeds its limit",
+            ))),
             _ => Err(RecordError::Length { index: self.next }),
         }
     }

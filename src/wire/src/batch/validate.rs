@@ -149,7 +149,7 @@ pub fn validate_batch(
     rules: &BatchRules,
     now_ms: i64,
 ) -> Result<ValidatedBatch, BatchError> {
-    validate(records, rules, now_ms, MAX_DECOMPRESSED_BYTES)
+    DecompressionLimits::WIDEST.validate(records, rules, now_ms)
 }
 
 /// The same, for batches that cost little: `None` where a compressed batch becomes larger than `most_plain_bytes`.
@@ -159,9 +159,49 @@ pub fn validate_small_batch(
     now_ms: i64,
     most_plain_bytes: u64,
 ) -> Option<Result<ValidatedBatch, BatchError>> {
-    match validate(records, rules, now_ms, most_plain_bytes) {
-        Err(BatchError::Records(error)) if error.exceeds_limit() => None,
-        validated => Some(validated),
+    let limits = DecompressionLimits {
+        batch_bytes: most_plain_bytes,
+        ..DecompressionLimits::WIDEST
+    };
+    limits.validate_if_small(records, rules, now_ms)
+}
+
+/// The bytes that may come out of a compressed batch.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct DecompressionLimits {
+    pub batch_bytes: u64,
+    /// `max.decompressed.message.bytes`
+    pub record_bytes: u64,
+}
+
+impl DecompressionLimits {
+    pub const WIDEST: Self = Self {
+        batch_bytes: MAX_DECOMPRESSED_BYTES,
+        record_bytes: u64::MAX,
+    };
+
+    /// [`validate_batch`] within these limits.
+    pub fn validate(
+        self,
+        records: &Bytes,
+        rules: &BatchRules,
+        now_ms: i64,
+    ) -> Result<ValidatedBatch, BatchError> {
+        validate(records, rules, now_ms, self)
+    }
+
+    /// The same; `None` where the batch becomes larger than `batch_bytes`.
+    pub fn validate_if_small(
+        self,
+        records: &Bytes,
+        rules: &BatchRules,
+        now_ms: i64,
+    ) -> Option<Result<ValidatedBatch, BatchError>> {
+        match self.validate(records, rules, now_ms) {
+            Err(BatchError::Records(error)) if error.exceeds_limit() => None,
+            validated => Some(validated),
+        }
     }
 }
 
@@ -169,7 +209,7 @@ fn validate(
     records: &Bytes,
     rules: &BatchRules,
     now_ms: i64,
-    most_plain_bytes: u64,
+    limits: DecompressionLimits,
 ) -> Result<ValidatedBatch, BatchError> {
     if records.is_empty() {
         return Err(BatchError::Empty);
@@ -189,8 +229,14 @@ fn validate(
     }
     verify_crc(&header, records)?;
     check_header(&header)?;
-    let walk = Records::within(header, records, most_plain_bytes)?;
-    let newest = check_records(&header, walk, rules, now_ms)?;
+    let mut walk = Records::within(header, records, limits.batch_bytes)?;
+    walk.limit_compressed_records(limits.record_bytes);
+    let newest = check_records(&header, walk, rules, now_ms).map_err(|error| match error {
+        BatchError::Records(error) if error.exceeds_record_limit() => BatchError::Invalid(
+            "a decompressed record is larger than max.decompressed.message.bytes",
+        ),
+        other => other,
+    })?;
     let derived = header.derived(rules.timestamp_type, newest, now_ms);
     apply_rules(records, header, derived, rules)
 }
