@@ -21,6 +21,7 @@ provide() {
         c++) install_packages g++ ;;
         chromium) [ -n "${CHROMIUM:-}" ] || install_packages chromium:chromium ;;
         clients) provide minio kcat openssl java go node ;;
+        cni) install_packages containerd:containerd containernetworking-plugins ;;
         debian) install_packages debootstrap:debootstrap curl:curl ;;
         # A client alone is not enough.
         docker) docker info >/dev/null 2>&1 || install_packages dockerd:docker.io mkfs.ext4:e2fsprogs ;;

@@ -15,7 +15,7 @@ PROGRAMS = pathlib.Path(os.environ["KUBERNETES"])
 NAMESPACE = "data"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
 URL, TOKEN = "https://127.0.0.1:6443", "token-of-a-test"
-CONTROLLERS = "statefulset,job,disruption,garbagecollector,serviceaccount,persistentvolume-binder,pvc-protection"
+CONTROLLERS = "statefulset,job,disruption,garbagecollector,serviceaccount,persistentvolume-binder,pvc-protection,endpointslice"
 
 
 class ControlPlane:
@@ -54,7 +54,8 @@ class ControlPlane:
             f"--service-account-signing-key-file={key}",
             f"--service-account-issuer={URL}",
             f"--token-auth-file={tokens}",
-            # No kubelet reports the conditions of a node.
+            "--kubelet-preferred-address-types=InternalIP",
+            # The stand-in for the kubelet does not report the conditions of a node.
             "--disable-admission-plugins=TaintNodesByCondition",
         )
         wait_for("the API server", lambda: self.call("GET", "/api/v1/namespaces/default"), 120)
