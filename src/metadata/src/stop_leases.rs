@@ -36,19 +36,27 @@ impl StopLease {
                     || held.excludes_voters && self.excludes_voters)
         })?;
         let node = held.node;
+        let minutes = held.expires_ms.abs_diff(now_ms).div_ceil(60_000);
         Some(format!(
-            "node {node} has the lease to stop, until it has restarted and is in sync, or the lease expires; `cluster can-stop {node} --release` ends the lease"
+            "node {node} has the lease to stop, until it has restarted and is in sync, or for at most {minutes} min; `cluster can-stop {node} --release` ends the lease"
         ))
     }
 
-    /// Replaces the node's earlier lease, so a request may be repeated.
+    /// A request may be repeated, and never weakens the lease that the node has.
     pub(crate) fn grant(
-        self,
+        mut self,
         image: &ClusterImage,
         now_ms: TimestampMs,
     ) -> Result<Vec<RecordExtension>, Refusal> {
         if let Some(obstacle) = self.obstacle(image, now_ms) {
             return Err(Refusal::InvalidRequest(obstacle));
+        }
+        if let Some(own) = image.stop_lease(self.node)
+            && own.expires_ms > now_ms
+        {
+            self.expires_ms = self.expires_ms.max(own.expires_ms);
+            self.excludes_brokers |= own.excludes_brokers;
+            self.excludes_voters |= own.excludes_voters;
         }
         let held = image.stop_leases.values();
         let expired = held.filter(|held| held.expires_ms <= now_ms);
@@ -106,6 +114,18 @@ mod tests {
         assert!(!is_granted(&mut image, lease(3, "broker voter", 300), 199));
         assert!(is_granted(&mut image, lease(3, "broker voter", 300), 200));
         assert_eq!(image.stop_leases.len(), 1);
+    }
+
+    #[test]
+    fn a_second_request_neither_shortens_nor_narrows_a_lease() {
+        let mut image = ClusterImage::default();
+        let long = lease(1, "broker voter", 500);
+        assert!(is_granted(&mut image, long, 0));
+        assert!(is_granted(&mut image, lease(1, "broker", 100), 0));
+        assert_eq!(image.stop_lease(BrokerId(1)), Some(long));
+        let later = lease(1, "broker", 600);
+        assert!(is_granted(&mut image, later, 500));
+        assert_eq!(image.stop_lease(BrokerId(1)), Some(later));
     }
 
     #[test]

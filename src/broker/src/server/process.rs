@@ -234,7 +234,7 @@ impl Start<'_> {
             incarnation,
             is_broker: settings.roles.broker,
         };
-        let ending = successor.end_earlier_leases(quorum.clone());
+        let ending = successor.end_earlier_lease(quorum.clone());
         self.tasks.spawn_until_stop("stop-lease", ending);
         let Some(log_dirs) = log_dirs else {
             let loading = await_users(quorum.clone(), self.pages.clone());

@@ -21,29 +21,24 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    pub async fn end_earlier_leases(self, quorum: Arc<Quorum>) {
-        let mut images = quorum.subscribe();
-        let earlier = |image: &ClusterImage| {
-            let lease = image.stop_lease(self.node);
-            lease.filter(|lease| {
-                lease.incarnation != self.incarnation && lease.expires_ms > now_ms()
-            })
+    /// A lease that is granted after this process has joined is for its own stop, also if the active
+    /// controller has not heard its incarnation yet.
+    pub async fn end_earlier_lease(self, quorum: Arc<Quorum>) {
+        let mut image = confirmed_image(&quorum).await;
+        let lease = image.stop_lease(self.node);
+        let Some(lease) = lease.filter(|lease| lease.incarnation != self.incarnation) else {
+            return;
         };
-        while images
-            .wait_for(|image| earlier(image).is_some())
-            .await
-            .is_ok()
-        {
+        while image.stop_lease(self.node) == Some(lease) && lease.expires_ms > now_ms() {
             // A controller that has confirmed its image has caught up.
-            let image = quorum.current_image(Duration::from_secs(10)).await;
-            let image = image.filter(|image| !self.is_broker || self.is_in_sync(image));
-            if let Some(lease) = image.and_then(|image| earlier(&image)) {
+            if !self.is_broker || self.is_in_sync(&image) {
                 let end = ControllerCommand::Extension(CommandExtension::EndStopLease(lease));
                 if let Err(error) = quorum.submit_command(end).await {
                     tracing::debug!(%error, "the stop lease has not ended yet");
                 }
             }
             tokio::time::sleep(PAUSE).await;
+            image = confirmed_image(&quorum).await;
         }
     }
 
@@ -52,5 +47,14 @@ impl Successor {
         registered.is_some_and(|broker| broker.incarnation == self.incarnation)
             && image.is_active(self.node)
             && out_of_sync(image, self.node).is_none()
+    }
+}
+
+async fn confirmed_image(quorum: &Quorum) -> Arc<ClusterImage> {
+    loop {
+        if let Some(image) = quorum.current_image(Duration::from_secs(10)).await {
+            return image;
+        }
+        tokio::time::sleep(PAUSE).await;
     }
 }
