@@ -124,6 +124,13 @@ class Manifests(unittest.TestCase):
             context = spec["containers"][0]["securityContext"]
             self.assertEqual((context["readOnlyRootFilesystem"], context["capabilities"]), (False, {"drop": ["ALL"]}))
 
+    def test_a_security_context_has_only_fields_of_kubernetes_and_keeps_dropping_capabilities(self):
+        for wrong in ({"enabled": False}, {"runasuser": 7}, {"runAsUser": "12345"}, {"runAsUser": "Auto"}):
+            self.assertIn("podSecurityContext", helm("template", "strandline", values=OPEN | {"podSecurityContext": wrong}).stderr)
+        manifests = render(OPEN | {"containerSecurityContext": {"capabilities": {"add": ["SYS_NICE"]}}})
+        (container,) = next(m for m in manifests if m["kind"] == "StatefulSet")["spec"]["template"]["spec"]["containers"]
+        self.assertEqual(container["securityContext"]["capabilities"], {"add": ["SYS_NICE"], "drop": ["ALL"]})
+
     def test_a_value_cannot_add_a_property(self):
         self.assertIn("a=1\\nnode.id=7", broker_properties(OPEN | {"config": {"a": "1\nnode.id=7"}}))
 

@@ -24,7 +24,9 @@
 -}}
 {{- $context := get $defaults (last .) -}}
 {{- range $key, $value := get (first .).Values (last .) | default dict -}}
-{{- if or (kindIs "invalid" $value) (eq (toString $value) "auto") }}{{ $_ := unset $context $key }}{{ else }}{{ $_ := set $context $key $value }}{{ end -}}
+{{- if or (kindIs "invalid" $value) (eq (toString $value) "auto") }}{{ $_ := unset $context $key }}
+{{- else if and (eq $key "capabilities") (not (hasKey $value "drop")) }}{{ $_ := set $context $key (merge (dict "drop" (list "ALL")) $value) }}
+{{- else }}{{ $_ := set $context $key $value }}{{ end -}}
 {{- end -}}
 {{- toJson $context -}}
 {{- end -}}
