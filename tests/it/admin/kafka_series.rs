@@ -178,12 +178,10 @@ async fn the_series_of_partitions_have_a_limit_and_keep_their_sums() {
             (sums.map(sum) == expected).then_some(page)
         })
         .await;
-        let is_limited = |line: &&str| {
-            line.contains("partition=")
-                || line.contains("requests_total{topic")
-                || line.starts_with("kafka_topic_")
-        };
+        assert_eq!(values(&page, "kafka_topic_partitions").len(), topics);
+        let is_limited =
+            |line: &&str| line.contains("partition=") || line.contains("requests_total{topic");
         counts.push(page.lines().filter(is_limited).count());
     }
-    assert_eq!(counts, [88, 88]);
+    assert_eq!(counts, [82, 82]);
 }

@@ -1,7 +1,8 @@
 //! Series for single partitions and topics, under the names of Kafka and of `kafka_exporter`.
 //!
-//! Each family has at most `strandline.metrics.max.partitions` series, for the first names, with the
-//! internal topics last. One series with the name `(other)` stands for the rest, apart from offsets.
+//! Each family of partitions or requests has at most `strandline.metrics.max.partitions` series, for
+//! the first names, with the internal topics last. One series with the name `(other)` stands for the
+//! rest, apart from offsets.
 
 use std::sync::Arc;
 
@@ -138,12 +139,11 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
 
     let help = "Partitions of a topic. Only the first active broker has samples.";
     let topics = image.topics().filter(|_| broker.node.is_first_broker());
-    let counts = topics.map(|topic| (&*topic.name, topic.partitions.len().to_f64()));
-    by_topic(
-        page.gauge("kafka_topic_partitions", help),
-        limit,
-        counts.collect(),
-    );
+    // Dashboards count these series to show the number of topics, so none is left out.
+    let family = page.gauge("kafka_topic_partitions", help);
+    for topic in topics {
+        family.sample(&[("topic", &topic.name)], topic.partitions.len().to_f64());
+    }
     let id = broker.node.id().to_string();
     page.gauge("kafka_broker_info", "1 for this broker.")
         .sample(&[("id", &id)], 1);
@@ -199,16 +199,5 @@ fn by_partition<'a>(
     };
     if let Some(value) = of_rest {
         family.sample(&[("topic", OTHER), ("partition", OTHER)], value);
-    }
-}
-
-fn by_topic(family: &mut Family, limit: usize, mut values: Vec<(&str, f64)>) {
-    values.sort_by_key(|(topic, _)| order(topic));
-    let mut values = values.into_iter();
-    for (topic, value) in values.by_ref().take(limit) {
-        family.sample(&[("topic", topic)], value);
-    }
-    if let Some(sum) = values.map(|(_, value)| value).reduce(|a, b| a + b) {
-        family.sample(&[("topic", OTHER)], sum);
     }
 }
