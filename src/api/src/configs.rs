@@ -11,8 +11,8 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::list_config_resources_response::ConfigResource as ListedResource;
 use strandline_metadata::ConfigResource;
 use strandline_metadata::config::{
-    BrokerConfig, ConfigEntry, ConfigSource, DynamicMode, client_metrics_defs, describe_resource,
-    describe_topic, documentation, group_defs, topic_defs,
+    BrokerConfig, ConfigDef, ConfigEntry, ConfigSource, DynamicMode, client_metrics_defs,
+    describe_resource, describe_topic, documentation, group_defs, topic_defs,
 };
 use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation};
 use strandline_types::redact_setting;
@@ -128,7 +128,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
             }
             let (overrides, broker) = (image.topic_configs(name), call.services.node.config());
             Ok(topic_defs()
-                .filter(|d| d.is_shown(overrides))
+                .filter(|d| d.is_shown(overrides) || is_set_for_broker(d, &broker))
                 .map(|d| named(describe_topic(d, overrides, &broker)))
                 .collect())
         }
@@ -171,7 +171,7 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
             let (own, broker) = (image.configs(&resource), call.services.node.config());
             let described = defs
                 .into_iter()
-                .filter(|def| def.is_shown(own))
+                .filter(|def| def.is_shown(own) || is_set_for_broker(def, &broker))
                 .map(|def| describe_resource(def, own, source, &broker));
             Ok(described.map(named).collect())
         }
@@ -181,6 +181,13 @@ fn entries(call: &Call, resource_type: i8, name: &str) -> Result<Vec<Named>, Fai
         }
         other => invalid_request(format!("Unsupported resource type: {other}")),
     }
+}
+
+/// Whether a topic or group inherits a value of the key that somebody has set.
+fn is_set_for_broker(def: &ConfigDef, broker: &BrokerConfig) -> bool {
+    let layers = [&broker.dynamic, &broker.dynamic_default, &broker.file];
+    let is_set = |key| layers.iter().any(|layer| layer.contains_key(key));
+    def.broker_synonyms.iter().any(is_set)
 }
 
 fn shown(

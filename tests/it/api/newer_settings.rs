@@ -18,6 +18,11 @@ async fn a_compressed_record_above_the_limit_of_its_topic_or_broker_is_rejected(
     client.create_topic("own", 1, &own).await.unwrap();
     client.create_topic("inherits", 1, &[]).await.unwrap();
     set(&broker, 4, "", &[(LIMIT, "2000")]).await;
+    let cluster = Cluster::new(&broker.address(), ClientOptions::default());
+    let topics = [(2, "inherits".to_owned())];
+    let described = describe_configs(&cluster, &topics, false).await.unwrap();
+    let entry = described[&topics[0]].iter().find(|one| one.name == LIMIT);
+    assert_eq!(entry.and_then(|one| one.value.as_deref()), Some("2000"));
     for (topic, codec, bytes, is_accepted) in [
         ("inherits", Compression::Zstd, 1900, true),
         ("inherits", Compression::Zstd, 2100, false),
