@@ -13,7 +13,8 @@ from processes import wait_for
 from release_case import BROKERS, CONTROLLERS, HTTP, TIERED, ReleaseCase, printed
 
 SMALL = {"storage": {"className": "local"}, "resources": {"requests": {"cpu": "50m", "memory": "100Mi"}}}
-ONE_NODE = {key: TIERED[key] for key in ("security", "store", "config")} | {"spread": {"nodes": "ScheduleAnyway"}, "broker": SMALL, "controller": SMALL}
+ONE_NODE = {key: TIERED[key] for key in ("security", "store", "config")}
+ONE_NODE |= {"spread": {"nodes": "ScheduleAnyway"}, "broker": SMALL, "controller": SMALL}
 ANY_UID = {"podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}}
 
 
@@ -38,7 +39,8 @@ class OnANode(ReleaseCase):
 
         def is_replaced():
             found = self.pods()
-            running = {name for name, pod in found.items() for status in pod["status"].get("containerStatuses", []) if "running" in status["state"]}
+            containers = {name: pod["status"].get("containerStatuses", []) for name, pod in found.items()}
+            running = {name for name, statuses in containers.items() if any("running" in status["state"] for status in statuses)}
             for role in (BROKERS, CONTROLLERS):
                 self.assertGreaterEqual(len(running & set(role)), 2, running)
             return not old & {pod["metadata"]["uid"] for pod in found.values()}

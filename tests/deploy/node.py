@@ -13,7 +13,10 @@ from processes import launch, wait_for
 
 NAME = "node"
 # The kubelet would change these for the whole machine.
-KERNEL_SETTINGS = ("vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops", "kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes")
+KERNEL_SETTINGS = (
+    *("vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops"),
+    *("kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes"),
+)
 CONTAINERD = """
 version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -98,7 +101,8 @@ class Node:
             self.volumes += 1
             path = self.directory / f"volume-{self.volumes}"
             (path / "lost+found").mkdir(0o700, parents=True)
-            spec = {"storageClassName": "local", "capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": str(path)}}
+            spec = {"storageClassName": "local", "capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"]}
+            spec["local"] = {"path": str(path)}
             spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}
             self.plane.call("POST", "/api/v1/persistentvolumes", {"metadata": {"name": path.name}, "spec": spec})
 

@@ -3,9 +3,9 @@
 
 suite_frameworks() {
     echo "--- frameworks"
-    local framework node WAIT_SECONDS=180
+    local framework node
     # shellcheck disable=SC2034
-    local NODE_PROPERTIES="min.insync.replicas=2
+    local WAIT_SECONDS=180 NODE_PROPERTIES="min.insync.replicas=2
 transaction.state.log.num.partitions=6
 remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=500
@@ -19,7 +19,7 @@ strandline.remote.store.create.bucket=true"
     "$STRANDLINE" tools install "$WORK/tools" >/dev/null
     for framework in ${FRAMEWORKS:-flink spring spark}; do
         check "$framework: it is installed" "install_$framework"
-        copies_while_brokers_die $framework
+        copies_while_brokers_die "$framework"
     done
     for node in 1 2 3; do
         check "frameworks: node $node stops when it is asked to" stop_node $node
