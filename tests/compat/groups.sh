@@ -46,7 +46,13 @@ java_tool() {
 # both_print TOOL CLASS ARGUMENT…: both print the same lines, in any order.
 both_print() {
     built_in "$1" "${@:3}" >"$WORK/built-in.out" && java_tool "${@:2}" >"$WORK/java.out" && grep -q . "$WORK/java.out" &&
-        diff <(sed 's/ *$//' "$WORK/built-in.out" | sort) <(sed 's/ *$//' "$WORK/java.out" | sort)
+        diff <(sed 's/ *$//' "$WORK/built-in.out" | sort) <(without_assignor "$WORK/java.out" | sed 's/ *$//' | sort)
+}
+
+# Kafka 4.4's tool adds a column for the assignor of a streams group. It stays empty, because it needs StreamsGroupDescribe 1.
+without_assignor() {
+    awk '/^GROUP .*ASSIGNOR +STATE/ { from = index($0, "ASSIGNOR"); to = index($0, "STATE") }
+        from { $0 = substr($0, 1, from - 1) substr($0, to) } 1' "$1"
 }
 
 jobs_are_remote() {

@@ -219,7 +219,7 @@ files() {
 
 # Kafka's reader finds nothing to complain of in our files, and understands both internal topics.
 transactions_are_dumped() {
-    check "dump-log --transaction-log-decoder" dumped '"transactionalId":"copier-0".*"transactionStatus":4' "$(files '__transaction_state-*' '*.log')" --transaction-log-decoder
+    check "dump-log --transaction-log-decoder" dumped '"transactionalId":"copier-0".*"transactionStatus":(4|"CompleteCommit")' "$(files '__transaction_state-*' '*.log')" --transaction-log-decoder
     check "dump-log --offsets-decoder" dumped '"group":"copiers","topic":"input"' "$(files '__consumer_offsets-*' '*.log')" --offsets-decoder
     check "dump-log of markers" dumped 'endTxnMarker: COMMIT' "$(files 'output-0' '*.log')" --print-data-log
     check "dump-log of aborted transactions" dumped 'producerId: [0-9]+ firstOffset: [0-9]+ lastOffset: [0-9]+' "$(files 'output-*' '*.txnindex')"

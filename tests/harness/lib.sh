@@ -78,6 +78,8 @@ install_node_client() {
 
 # Runs one of Kafka's tools: class, then arguments.
 kafka() {
+    # Kafka 4.4 has moved this class.
+    [[ $1 != kafka.admin.ConfigCommand || ${KAFKA_JARS:-} != */kafka44 ]] || set -- org.apache.kafka.tools.ConfigCommand "${@:2}"
     timeout "${TOOL_SECONDS:-120}" java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "${KAFKA_JARS:-$CACHE/kafka}/*" \
         -Dorg.slf4j.simpleLogger.defaultLogLevel=error "$@"
 }
