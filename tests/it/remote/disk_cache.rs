@@ -3,6 +3,7 @@
 use strandline_client::{Client, Connection};
 use strandline_tests::{TestBroker, eventually};
 
+use crate::admin::monitoring::sample;
 use crate::cluster::three_brokers::set_configs;
 use crate::{TIERED, offloaded, produce, read_all};
 
@@ -93,5 +94,30 @@ async fn chunks_that_nobody_reads_expire_also_those_of_an_earlier_process() {
     until_empty(&broker).await;
     fill_cache(&broker, &values).await;
     until_empty(&broker).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn indexes_and_side_objects_expire_with_the_chunks() {
+    let mut broker = TestBroker::start_tiered(&[]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &TIERED).await.unwrap();
+    let values = produce(&mut client, "t", 1000, 200).await;
+    offloaded(&mut client, "t").await;
+    assert_eq!(read_all(&mut client, "t", 0).await, values);
+    let cached_bytes = || async {
+        let page = broker.http_get("/metrics").await;
+        let of_pool = |pool| sample(&page, &format!("strandline_heap_bytes{{pool=\"{pool}\"}}"));
+        of_pool("remote-indexes") + of_pool("remote-side-objects")
+    };
+    assert!(cached_bytes().await > 0);
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    let retention = [("strandline.remote.cache.retention.ms", "1000")];
+    set_configs(&mut connection, BROKER, "", &retention).await;
+    eventually("the caches are empty", || async {
+        (cached_bytes().await == 0).then_some(())
+    })
+    .await;
+    assert_eq!(read_all(&mut client, "t", 0).await, values);
     broker.stop().await;
 }

@@ -246,14 +246,20 @@ impl ChunkCache {
     }
 
     /// Keeps no chunk for longer than `retention` after its last read. A chunk may spend half of that
-    /// time in memory, and move to the disk at the end. Blocks; call it often.
+    /// time in memory, and move to the disk at the end. Indexes and side objects leave too, or those of
+    /// deleted segments would fill their caches. Blocks; call it often.
     pub fn expire(&self, retention: Duration) {
         let mut emptied = self.inner.chunks_emptied.lock();
         if emptied.elapsed() >= retention / 2 {
             *emptied = Instant::now();
             self.inner.chunks.invalidate_all();
+            self.inner.indexes.invalidate_all();
+            self.inner.sides.invalidate_all();
         }
         self.inner.chunks.run_pending_tasks();
+        self.inner.indexes.run_pending_tasks();
+        let sides = self.inner.sides.clone();
+        self.start(async move { sides.run_pending_tasks().await });
         self.disk().inspect(|disk| disk.expire(retention / 2));
     }
 
