@@ -30,6 +30,7 @@ os.environ |= {"MOTO_AMIS_PATH": str(WORK / "images.json"), "MOTO_IAM_LOAD_MANAG
 import boto3  # noqa: E402
 from instances import CREDENTIALS, ENDPOINT, Instances  # noqa: E402
 from load import Load, client_settings  # noqa: E402
+from moto.ec2.models.security_groups import SecurityGroupRule  # noqa: E402
 from moto.server import ThreadedMotoServer  # noqa: E402
 from processes import wait_for  # noqa: E402
 
@@ -225,6 +226,8 @@ def main(cleanup):
     (WORK / "bucket").mkdir()
     instances = Instances(WORK, {OLD: os.environ["OLD_STRANDLINE"], NEW: STRANDLINE, ARM: STRANDLINE})
     cleanup.callback(instances.kill)
+    # A provider that does not know its account would take each group with an owner for another account's.
+    SecurityGroupRule.referenced_group_info = property(lambda one: {"GroupId": one.source_group["GroupId"]} if one.source_group else None)
     ThreadedMotoServer("127.0.0.1", int(ENDPOINT.rpartition(":")[2]), verbose=False).start()
     deployment = Deployment(instances)
     step("four brokers in two zones, by the last release")
