@@ -14,6 +14,7 @@ from functools import partial
 
 import disks
 import peers
+import writes
 from peers import FRANZ, NEVER, STRANDLINE, TICKS, Broker, Certificate, Cluster, Minio, fill_cold, wait_until
 from rounds import LEAST_WARM_UP_SECONDS, ROUNDS, Report, cpu_ticks
 
@@ -353,6 +354,7 @@ def sustained(report, _megabytes):
 
 
 SECTIONS = {section.__name__: section for section in (one, tls, three, remote, partitions, sustained)} | {
+    "writes": writes.measure,
     "ext4": partial(on_disk, "ext4", partial(disks.file_system, "ext4")),
     "xfs": partial(on_disk, "XFS", partial(disks.file_system, "xfs")),
     "gp3": partial(on_disk, "gp3", disks.gp3, small_target=("≥", 1)),

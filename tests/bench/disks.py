@@ -19,9 +19,9 @@ def major_minor(device):
 
 
 def counters():
-    """The write requests and the cache flushes that the brokers' disk has completed."""
+    """The write requests, their bytes and the cache flushes that the brokers' disk has completed."""
     fields = pathlib.Path(f"/sys/dev/block/{major_minor(os.stat(tempfile.gettempdir()).st_dev)}/stat").read_text().split()
-    return {"writes": int(fields[4]), "flushes": int(fields[15])}
+    return {"writes": int(fields[4]), "bytes": 512 * int(fields[6]), "flushes": int(fields[15])}
 
 
 @contextlib.contextmanager
