@@ -9,8 +9,8 @@ use std::time::Instant;
 use strandline_types::{Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::FlushJournal;
 use super::tests::batches;
+use super::{FlushJournal, THIN_TURN_TIME};
 use crate::scenario_tests::{EPOCH, append, batch, open};
 use crate::write_buffer::before_flush;
 use crate::{LogDir, LogError, PartitionLog, Segment, flush_segments};
@@ -62,6 +62,22 @@ fn active(log: &PartitionLog) -> Arc<Segment> {
 
 fn unwritten(segment: &Segment) -> u64 {
     segment.bytes() - fs::metadata(&segment.log_path).unwrap().len()
+}
+
+#[test]
+fn a_turn_with_few_bytes_for_each_segment_lasts_longer() {
+    for (records, age, has_turned) in [
+        (1, THIN_TURN_TIME / 10, false),
+        (1, THIN_TURN_TIME, true),
+        (100, THIN_TURN_TIME / 10, true),
+    ] {
+        let path = crate::read_tests::on_disk();
+        let mut directory = Directory::new(path.path(), 10, 8 << 20);
+        directory.produce(records);
+        let mut journal = directory.journal.0.lock();
+        journal.began = Instant::now().checked_sub(age).unwrap();
+        assert_eq!(journal.should_turn(), has_turned, "{records} {age:?}");
+    }
 }
 
 #[test]

@@ -71,6 +71,10 @@ const MOST_BYTES: u64 = 1 << 20;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
 const TURN_TIME: Duration = Duration::from_millis(100);
 const TURN_TIME_EACH: Duration = Duration::from_millis(10);
+/// The flush of a segment writes about this much besides its records. A turn with fewer bytes for
+/// each segment lasts at least [`THIN_TURN_TIME`].
+const FLUSH_OVERHEAD_BYTES: u64 = 16 << 10;
+const THIN_TURN_TIME: Duration = Duration::from_secs(10);
 /// A journal takes at most this share of its disk.
 const SHARE_OF_DISK: u64 = 64;
 
@@ -414,7 +418,10 @@ impl Journal {
     fn should_turn(&self) -> bool {
         let segments = u32::try_from(self.segments.len()).unwrap_or(u32::MAX);
         let large = MOST_BYTES.saturating_mul(u64::from(segments));
-        let long = TURN_TIME.saturating_add(TURN_TIME_EACH.saturating_mul(segments));
+        let mut long = TURN_TIME.saturating_add(TURN_TIME_EACH.saturating_mul(segments));
+        if self.position < FLUSH_OVERHEAD_BYTES.saturating_mul(u64::from(segments)) {
+            long = long.max(THIN_TURN_TIME);
+        }
         self.position > large || self.position > 0 && self.began.elapsed() > long
     }
 

@@ -13,7 +13,7 @@ use strandline_wire::batch::split_batches;
 use uuid::Uuid;
 
 use super::frame::{self, Change, FRAME_HEADER_BYTES};
-use super::{FlushJournal, NAMES, TURN_TIME};
+use super::{FlushJournal, NAMES, THIN_TURN_TIME};
 use crate::durability::FileId;
 use crate::log_dir::LogDir;
 use crate::scenario_tests::{EPOCH, append, batch, open};
@@ -186,7 +186,7 @@ impl World {
         let ages = self.random.below(8) == 0;
         self.journal.0.lock().began = Instant::now();
         if ages {
-            self.journal.0.lock().began -= TURN_TIME * 20;
+            self.journal.0.lock().began -= THIN_TURN_TIME * 2;
         }
         self.journal.flush(&segments).unwrap();
         if self.journal.0.lock().generation != generation {
