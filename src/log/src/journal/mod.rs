@@ -71,8 +71,8 @@ const MOST_BYTES: u64 = 1 << 20;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
 const TURN_TIME: Duration = Duration::from_millis(100);
 const TURN_TIME_EACH: Duration = Duration::from_millis(10);
-/// The flush of a segment writes about this much besides its records. A turn with fewer bytes for
-/// each segment lasts at least [`THIN_TURN_TIME`].
+/// The flush of a segment writes about this much besides its records. While a turn has fewer bytes
+/// for each segment, it does not end before [`THIN_TURN_TIME`].
 const FLUSH_OVERHEAD_BYTES: u64 = 16 << 10;
 const THIN_TURN_TIME: Duration = Duration::from_secs(10);
 /// A journal takes at most this share of its disk.

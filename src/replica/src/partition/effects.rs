@@ -116,7 +116,7 @@ impl OwnedPartition {
 
     fn request_flush(&mut self, flush: Flush) {
         let is_follower = self.machine.leader().is_none();
-        let count = |bytes| self.flusher.count(bytes);
+        let count = |bytes| self.flusher.count(self.handle.topic_id, bytes);
         // With another setting, the machine may not repeat a postponed flush at once.
         let route = if self.log.config.flushes_every_append() {
             self.gathering.route(flush, is_follower, count)

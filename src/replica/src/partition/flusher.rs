@@ -109,8 +109,8 @@ impl FlushQueue {
     }
 
     /// See [`DirectoryLoad::add`].
-    pub fn count(&self, bytes: u64) -> Option<Period> {
-        self.load.lock().add(bytes, Instant::now())
+    pub fn count(&self, topic: TopicId, bytes: u64) -> Option<Period> {
+        self.load.lock().add(topic, bytes, Instant::now())
     }
 }
 

@@ -2,12 +2,14 @@
 //!
 //! The journal writes each byte twice. That is free while the disk has bandwidth to spare, and
 //! halves the throughput once it has not. A flush of the segment writes each byte once, but costs
-//! up to 14 kB of metadata and partial pages, so it must cover several batches. Under a heavy load,
-//! a partition whose producers keep several requests in flight therefore waits for all of them.
+//! up to 14 kB of metadata and partial pages, so it must cover several batches. If its topic has a
+//! heavy load, a partition whose producers keep several requests in flight therefore waits for them.
 
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use strandline_replication::machine::{Flush, FlushResult};
+use strandline_types::TopicId;
 
 /// The longest wait for further requests.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(20);
@@ -34,12 +36,13 @@ const ENOUGH_BYTES: u64 = 64 << 10;
 const WAITING_SCORE: u8 = 3;
 const MAX_SCORE: u8 = 8;
 
-/// The bytes that the partitions of a log directory flush.
+/// The bytes that each topic flushes in a log directory. A topic never waits for another one's load.
 pub(super) struct DirectoryLoad {
     began: Instant,
     window_began: Instant,
-    window_bytes: u64,
-    is_heavy: bool,
+    window_bytes: HashMap<TopicId, u64>,
+    /// The topics with a heavy load in the last window.
+    heavy: HashSet<TopicId>,
 }
 
 impl DirectoryLoad {
@@ -47,23 +50,26 @@ impl DirectoryLoad {
         Self {
             began: now,
             window_began: now,
-            window_bytes: 0,
-            is_heavy: false,
+            window_bytes: HashMap::new(),
+            heavy: HashSet::new(),
         }
     }
 
-    /// Counts a flush, and returns the period if the load is heavy.
-    pub fn add(&mut self, bytes: u64, now: Instant) -> Option<Period> {
-        self.window_bytes = self.window_bytes.saturating_add(bytes);
+    /// Counts a flush, and returns the period if the topic's load is heavy.
+    pub fn add(&mut self, topic: TopicId, bytes: u64, now: Instant) -> Option<Period> {
+        let counted = self.window_bytes.entry(topic).or_default();
+        *counted = counted.saturating_add(bytes);
         let elapsed = now.saturating_duration_since(self.window_began);
         if elapsed >= WINDOW {
             let heavy_bytes = u128::from(HEAVY_BYTES_PER_SECOND) * elapsed.as_millis() / 1000;
-            self.is_heavy = u128::from(self.window_bytes) >= heavy_bytes;
-            (self.window_began, self.window_bytes) = (now, 0);
+            let topics = self.window_bytes.drain();
+            let heavy = topics.filter(|(_, bytes)| u128::from(*bytes) >= heavy_bytes);
+            self.heavy = heavy.map(|(topic, _)| topic).collect();
+            self.window_began = now;
         }
         let age = now.saturating_duration_since(self.began);
         let number = age.as_secs() / PERIOD.as_secs();
-        self.is_heavy.then_some(Period(number))
+        self.heavy.contains(&topic).then_some(Period(number))
     }
 }
 
@@ -102,8 +108,14 @@ enum Phase {
     #[default]
     Idle,
     Waiting(Flush),
-    HasWaited,
-    Flushing(Flush, Appends),
+    HasWaited(Waited),
+    Flushing(Flush, Appends, Option<Waited>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Waited {
+    /// The expected requests arrived before the deadline.
+    is_complete: bool,
 }
 
 /// The appends in flight of one replica.
@@ -114,7 +126,8 @@ pub(super) struct Gathering {
     unflushed: Appends,
     /// The period of the last flush, if the load was heavy.
     period: Option<Period>,
-    /// Rises with each flush that ends with a [`DEEP`] backlog, and falls with any other.
+    /// Rises with each flush that ends with a [`DEEP`] backlog, and falls with any other, faster
+    /// after a wait in vain.
     score: u8,
     expected_requests: usize,
 }
@@ -137,26 +150,29 @@ impl Gathering {
         &mut self,
         flush: Flush,
         is_follower: bool,
-        count: impl FnOnce(u64) -> Option<Period>,
+        mut count: impl FnMut(u64) -> Option<Period>,
     ) -> Route {
-        let has_waited = matches!(self.phase, Phase::HasWaited);
-        let is_gathering = self.score >= WAITING_SCORE;
-        if is_gathering && !has_waited && !is_follower && !self.has_enough() {
-            self.phase = Phase::Waiting(flush);
-            return Route::Wait;
+        let waited = match self.phase {
+            Phase::HasWaited(waited) => Some(waited),
+            _ => None,
+        };
+        let is_counted = self.unflushed.bytes >= COUNTED_BYTES;
+        if waited.is_none() {
+            if is_counted || self.period.is_some() {
+                self.enter(count(0));
+            }
+            if self.score >= WAITING_SCORE && !is_follower && !self.has_enough() {
+                self.phase = Phase::Waiting(flush);
+                return Route::Wait;
+            }
         }
         let covered = std::mem::take(&mut self.unflushed);
-        self.phase = Phase::Flushing(flush, covered);
-        if covered.bytes < COUNTED_BYTES {
-            return Route::BySize;
+        self.phase = Phase::Flushing(flush, covered, waited);
+        if is_counted {
+            count(covered.bytes);
         }
-        let period = count(covered.bytes);
-        if std::mem::replace(&mut self.period, period) != period {
-            // This flush may raise the score once more. The next one then goes through the journal.
-            self.score = self.score.min(WAITING_SCORE - 2);
-        }
-        let is_gathered = is_gathering && covered.bytes >= GATHERED_BYTES;
-        if is_gathered || is_follower && period.is_some() && covered.bytes >= DEEP.bytes {
+        let is_gathered = self.score >= WAITING_SCORE && covered.bytes >= GATHERED_BYTES;
+        if is_gathered || is_follower && self.period.is_some() && covered.bytes >= DEEP.bytes {
             Route::Segment
         } else {
             Route::BySize
@@ -165,23 +181,35 @@ impl Gathering {
 
     pub fn ended(&mut self, flush: Flush, result: FlushResult) {
         match self.phase {
-            Phase::Waiting(own) if own == flush => self.phase = Phase::HasWaited,
-            Phase::Flushing(own, covered) if own == flush => {
+            Phase::Waiting(own) if own == flush => {
+                let is_complete = self.has_enough();
+                self.phase = Phase::HasWaited(Waited { is_complete });
+            }
+            Phase::Flushing(own, covered, waited) if own == flush => {
                 self.phase = Phase::Idle;
                 let in_flight = covered.plus(self.unflushed);
-                if result == FlushResult::Durable
+                let is_deep = result == FlushResult::Durable
                     && self.period.is_some()
                     && in_flight.requests >= DEEP.requests
-                    && in_flight.bytes >= DEEP.bytes
-                {
-                    self.score = MAX_SCORE.min(self.score + 1);
+                    && in_flight.bytes >= DEEP.bytes;
+                if is_deep {
                     self.expected_requests = in_flight.requests;
-                } else {
-                    self.score = self.score.saturating_sub(1);
                 }
+                self.score = match waited {
+                    Some(Waited { is_complete: false }) => self.score.saturating_sub(WAITING_SCORE),
+                    _ if is_deep => MAX_SCORE.min(self.score + 1),
+                    _ => self.score.saturating_sub(1),
+                };
             }
-            // A wait that has ended early.
+            // The deadline of a wait that has ended early.
             _ => {}
+        }
+    }
+
+    /// The first flush of a period goes through the journal.
+    fn enter(&mut self, period: Option<Period>) {
+        if std::mem::replace(&mut self.period, period) != period {
+            self.score = self.score.min(WAITING_SCORE - 1);
         }
     }
 

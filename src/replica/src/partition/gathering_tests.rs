@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use strandline_replication::machine::{
     Effect, Event, Flush, FlushResult, LogState, ReplicaMachine,
 };
-use strandline_types::{BrokerId, MonotonicMs};
+use strandline_types::{BrokerId, MonotonicMs, TopicId};
 
 use super::gathering::{Appends, DirectoryLoad, Gathering, Route};
+use super::table_tests::id;
 
 const BATCH_BYTES: u64 = 16_000;
 
@@ -19,7 +20,8 @@ struct Replica {
     is_follower: bool,
     load: DirectoryLoad,
     now: Instant,
-    /// The load of the directory's other partitions.
+    /// The load of the directory's other partitions. The replica's own topic is 1.
+    loaded_topic: TopicId,
     bytes_per_second: u64,
     /// The flush or the wait in flight.
     pending: Option<(Flush, Route)>,
@@ -47,6 +49,7 @@ impl Replica {
             is_follower: false,
             load: DirectoryLoad::new(now),
             now,
+            loaded_topic: id(1),
             bytes_per_second,
             pending: None,
         };
@@ -57,7 +60,7 @@ impl Replica {
     fn pass(&mut self, milliseconds: u64) {
         self.now += Duration::from_millis(milliseconds);
         let bytes = self.bytes_per_second * milliseconds / 1000;
-        self.load.add(bytes, self.now);
+        self.load.add(self.loaded_topic, bytes, self.now);
     }
 
     fn step(&mut self, event: Event<()>) {
@@ -65,7 +68,7 @@ impl Replica {
         for effect in self.machine.handle(event, &self.log, now) {
             match effect {
                 Effect::Flush(flush) => {
-                    let count = |bytes| self.load.add(bytes, self.now);
+                    let count = |bytes| self.load.add(id(1), bytes, self.now);
                     let route = self.gathering.route(flush, self.is_follower, count);
                     self.pending = Some((flush, route));
                 }
@@ -150,22 +153,38 @@ fn a_producer_that_slows_down_is_flushed_after_each_wait_and_soon_waits_no_more(
     let mut replica = Replica::beside(HEAVY);
     replica.run(5, BATCH_BYTES, 50);
     let flushes = replica.run(1, BATCH_BYTES, 30);
-    let waiting = [(Route::Wait, 1), (Route::BySize, 1)].repeat(6);
-    assert_eq!(flushes[..12], waiting);
-    assert!(is_by_size(&flushes[12..]));
+    let waiting = [(Route::Wait, 1), (Route::BySize, 1)].repeat(2);
+    assert_eq!(flushes[..4], waiting);
+    assert!(is_by_size(&flushes[4..]));
 }
 
 #[test]
-fn a_partition_returns_to_the_journal_in_each_period_and_when_the_load_ends() {
+fn a_partition_tries_the_journal_in_each_period() {
     let mut replica = Replica::beside(HEAVY);
     replica.run(5, BATCH_BYTES, 50);
     replica.pass(5_000);
     let flushes = replica.run(5, BATCH_BYTES, 10);
-    assert_eq!(flushes[1], (Route::BySize, 1));
-    assert_eq!(flushes[2..], [(Route::Segment, 5); 8]);
-    replica.bytes_per_second = 0;
+    assert_eq!(flushes[0], (Route::BySize, 1));
+    assert_eq!(flushes[1..], [(Route::Segment, 5); 9]);
+}
+
+#[test]
+fn no_request_waits_after_the_load_has_ended() {
+    for (window, bytes) in [(1, 100), (5, BATCH_BYTES)] {
+        let mut replica = Replica::beside(HEAVY);
+        replica.run(5, BATCH_BYTES, 50);
+        replica.bytes_per_second = 0;
+        replica.pass(3_000);
+        assert!(is_by_size(&replica.run(window, bytes, 50)));
+    }
+}
+
+#[test]
+fn no_request_waits_for_the_load_of_another_topic() {
+    let mut replica = Replica::beside(HEAVY);
+    replica.loaded_topic = id(2);
     replica.pass(200);
-    assert!(is_by_size(&replica.run(5, BATCH_BYTES, 50)[1..]));
+    assert!(is_by_size(&replica.run(5, BATCH_BYTES, 100)));
 }
 
 #[test]
