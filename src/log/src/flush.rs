@@ -41,17 +41,8 @@ impl SegmentFlush {
         is_large.then_some(flush)
     }
 
-    /// As [`SegmentFlush::of_large_append`], for an append of any size.
-    #[doc(hidden)]
-    pub fn of_append(segment: &Arc<Segment>) -> Option<Self> {
-        let flush = Self::begin(segment);
-        (flush.appended()? > 0).then_some(flush)
-    }
-
     /// Flushes the segment, and its name if it is new. An error is final, as in [`flush_segments`].
-    pub fn run(mut self) -> Result<(), LogError> {
-        // Bytes that were appended while the flush was queued need no second one.
-        self.end = self.segment.bytes();
+    pub fn run(self) -> Result<(), LogError> {
         flush_one(&self.segment)?;
         self.finish();
         Ok(())

@@ -10,7 +10,6 @@ use tokio::sync::oneshot;
 
 use super::append_group::{AppendGroup, AppendRequest};
 use super::effects::{Waiter, error_of};
-use super::gathering::Appends;
 use super::handle::{Acks, AppendReply, FetchedRecords, PartitionError};
 use super::owned::OwnedPartition;
 use super::producer_admission::GAP;
@@ -39,10 +38,6 @@ impl OwnedPartition {
         }
         let rejected = self.admit_producers(&mut appends);
         let mut results = self.write(&appends);
-        self.gathering.add(Appends {
-            requests: appends.requests.len(),
-            bytes: appends.batches.iter().map(|b| b.bytes.len() as u64).sum(),
-        });
         for (position, error) in rejected {
             results.insert(position, Err(error));
         }
@@ -172,10 +167,6 @@ impl OwnedPartition {
             return Ok(());
         }
         self.take_space(fetched.records.len())?;
-        self.gathering.add(Appends {
-            requests: 1,
-            bytes: fetched.records.len() as u64,
-        });
         self.append_with_epochs(fetched)
             .map_err(|error| self.report_fetched(error))
     }

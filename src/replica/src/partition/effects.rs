@@ -2,13 +2,12 @@
 
 use strandline_log::{FetchedError, LogError};
 use strandline_node::runtime::clock::monotonic;
-use strandline_replication::machine::{Effect, Event, Flush, FlushResult, LogState, Rejection};
+use strandline_replication::machine::{Effect, Event, LogState, Rejection};
 use strandline_types::Offset;
 use strandline_wire::ErrorCode;
 use tokio::sync::oneshot;
 
 use super::flusher::FlushRequest;
-use super::gathering::Route;
 use super::handle::{AppendReply, PartitionError};
 use super::leadership::IsrRequest;
 use super::owned::OwnedPartition;
@@ -88,7 +87,11 @@ impl OwnedPartition {
         let mut followed = Ok(());
         for effect in self.machine.handle(event, &log, monotonic()) {
             match effect {
-                Effect::Flush(flush) => self.request_flush(flush),
+                Effect::Flush(flush) => self.flusher.send(FlushRequest {
+                    partition: self.handle.clone(),
+                    segments: self.log.to_flush().0,
+                    flush,
+                }),
                 Effect::MarkFlushed(offset) => self.log.mark_flushed(offset),
                 Effect::AdvanceHighWatermark(offset) => _ = self.log.advance_high_watermark(offset),
                 Effect::AdvanceLogStart(offset) => {
@@ -112,28 +115,6 @@ impl OwnedPartition {
                 }
             }
         }
-    }
-
-    fn request_flush(&mut self, flush: Flush) {
-        let is_follower = self.machine.leader().is_none();
-        let count = |bytes| self.flusher.count(self.handle.topic_id, bytes);
-        // With another setting, the machine may not repeat a postponed flush at once.
-        let route = if self.log.config.flushes_every_append() {
-            self.gathering.route(flush, is_follower, count)
-        } else {
-            Route::BySize
-        };
-        let request = FlushRequest {
-            partition: self.handle.clone(),
-            segments: self.log.to_flush().0,
-            flush,
-        };
-        self.flusher.send(request, route);
-    }
-
-    pub(super) fn flush_ended(&mut self, flush: Flush, result: FlushResult) {
-        self.gathering.ended(flush, result);
-        self.step(Event::Flushed(flush, result));
     }
 
     fn follow_log_start(&mut self, offset: Offset) -> Result<(), LogError> {

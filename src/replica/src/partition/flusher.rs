@@ -1,23 +1,21 @@
 //! Makes the appends of a log directory durable (ADR 46).
 //!
 //! One thread commits small appends to the flush journal: all requests in the [`CommitQueue`] share
-//! a commit. A large or [gathered](super::gathering) append goes to a [`ThreadPool`], which flushes
-//! its segment. A partition has at most one request in either, so its results arrive in order.
+//! a commit. A large append goes to a [`ThreadPool`], which flushes its segment. A partition has at
+//! most one request in either, so its results arrive in order.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_replication::machine::{Flush, FlushResult};
-use strandline_types::TopicId;
 use strandline_types::sync::Mutex;
 
 use super::commit_queue::{CommitQueue, ExpectedGroup};
-use super::gathering::{DirectoryLoad, MAX_WAIT, Period, Route};
 use super::handle::Partition;
 use super::health::Health;
 use super::message::Message;
@@ -28,12 +26,8 @@ const IDLE: Duration = Duration::from_millis(250);
 /// The pause before a postponed flush is requested again.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Flushes of segments in flight. The file system commits their metadata together.
-const THREADS: PoolSize = PoolSize {
-    initial: 4,
-    max: 64,
-    max_per_topic: 48,
-};
+/// Flushes of segments in flight. More of them gained nothing on the disks that were measured.
+const THREADS: usize = 12;
 
 /// A request to make these segments durable and to report the result to the owner.
 pub(super) struct FlushRequest {
@@ -66,17 +60,11 @@ impl FlushRequest {
 /// A request, and the flushes that it still needs.
 type PoolJob = (FlushRequest, Vec<SegmentFlush>);
 
-/// A flush that waits for more appends, and the end of its wait.
-type WaitJob = (Weak<Partition>, Flush, Instant);
-
-/// The queues of a [`Flusher`]. Those of flushes are bounded by the number of partitions, and that
-/// of waits by the flushes of one [`MAX_WAIT`].
+/// The queues of a [`Flusher`]. Both queues are bounded by the number of partitions.
 #[derive(Clone)]
 pub(super) struct FlushQueue {
     journal: Arc<CommitSender>,
     pool: Arc<ThreadPool<PoolJob>>,
-    waits: Arc<ThreadPool<WaitJob>>,
-    load: Arc<Mutex<DirectoryLoad>>,
 }
 
 /// Closes the queue when the last partition is gone.
@@ -89,37 +77,14 @@ impl Drop for CommitSender {
 }
 
 impl FlushQueue {
-    pub fn send(&self, request: FlushRequest, route: Route) {
-        let in_segment = match route {
-            Route::BySize => SegmentFlush::of_large_append,
-            Route::Segment => SegmentFlush::of_append,
-            Route::Wait => {
-                let partition = Arc::downgrade(&request.partition);
-                let wait = (partition, request.flush, Instant::now() + MAX_WAIT);
-                // All waits share one key, so that they end in the order of their deadlines.
-                return self.waits.push(TopicId::default(), wait);
-            }
-        };
-        match request.segments.iter().map(in_segment).collect() {
+    pub fn send(&self, request: FlushRequest) {
+        let large = request.segments.iter().map(SegmentFlush::of_large_append);
+        match large.collect() {
             Some(flushes) => self
                 .pool
                 .push(request.partition.topic_id, (request, flushes)),
             None => self.journal.0.push(request),
         }
-    }
-
-    /// See [`DirectoryLoad::add`].
-    pub fn count(&self, topic: TopicId, bytes: u64) -> Option<Period> {
-        self.load.lock().add(topic, bytes, Instant::now())
-    }
-}
-
-/// A replica ignores the end of a wait that has ended early.
-fn end_wait((partition, flush, deadline): WaitJob) {
-    std::thread::sleep(deadline.saturating_duration_since(Instant::now()));
-    if let Some(partition) = partition.upgrade() {
-        let ended = Message::Flushed(flush, FlushResult::Postponed);
-        partition.mailbox.deliver(ended);
     }
 }
 
@@ -128,7 +93,6 @@ pub struct Flusher {
     /// `None` after [`Flusher::stop`].
     queue: Mutex<Option<FlushQueue>>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    waits: Arc<ThreadPool<WaitJob>>,
     journal: FlushJournal,
     disk: Disk,
 }
@@ -148,14 +112,12 @@ impl Flusher {
             health,
             times,
         };
-        let pool = ThreadPool::start("flush", THREADS, {
+        let pool = ThreadPool::start("flush", PoolSize::fixed(THREADS), {
             let disk = disk.clone();
             move |(request, flushes): PoolJob| {
                 request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
             }
         })?;
-        let waits = ThreadPool::start("flush-wait", PoolSize::fixed(1), end_wait);
-        let waits = waits.inspect_err(|_| pool.stop())?;
         let requests = Arc::new(CommitQueue::new());
         let thread = std::thread::Builder::new()
             .name("flusher".into())
@@ -166,20 +128,14 @@ impl Flusher {
                 let requests = requests.clone();
                 move || run(journal, &disk, &requests, &pool, &has_level_3)
             })
-            .inspect_err(|_| {
-                pool.stop();
-                waits.stop();
-            })?;
+            .inspect_err(|_| pool.stop())?;
         let queue = FlushQueue {
             journal: Arc::new(CommitSender(requests)),
             pool,
-            waits: waits.clone(),
-            load: Arc::new(Mutex::new(DirectoryLoad::new(Instant::now()))),
         };
         Ok(Self {
             queue: Mutex::new(Some(queue)),
             thread: Mutex::new(Some(thread)),
-            waits,
             journal,
             disk,
         })
@@ -203,7 +159,6 @@ impl Flusher {
         if let Some(thread) = self.thread.lock().take() {
             let _ = thread.join();
         }
-        self.waits.stop();
     }
 }
 

@@ -171,11 +171,8 @@ impl OwnedPartition {
                 self.append(appends);
                 tracing::trace!(log_end_offset = self.log.log_end_offset(), "appended");
                 self.after_change();
-                if let Some(flush) = self.gathering.complete() {
-                    self.flush_ended(flush, FlushResult::Postponed);
-                }
             }
-            Message::Flushed(flush, result) => self.flush_ended(flush, result),
+            Message::Flushed(flush, result) => self.step(Event::Flushed(flush, result)),
             Message::AppendFetched { fetched, reply } => {
                 self.append_fetched(&fetched, reply);
                 self.after_change();

@@ -21,7 +21,6 @@ mod failed;
 mod flusher;
 mod gaps;
 mod gate;
-mod gathering;
 mod handle;
 mod health;
 mod housekeeping;
@@ -65,8 +64,6 @@ mod watch;
 mod checkpoint_tests;
 #[cfg(test)]
 mod creation_tests;
-#[cfg(test)]
-mod gathering_tests;
 #[cfg(test)]
 mod mailbox_tests;
 #[cfg(test)]

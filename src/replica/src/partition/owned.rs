@@ -15,7 +15,6 @@ use tokio::sync::mpsc;
 use super::due_checkpoint::DueCheckpoint;
 use super::effects::Waiter;
 use super::flusher::FlushQueue;
-use super::gathering::Gathering;
 use super::handle::Partition;
 use super::leadership::IsrRequest;
 use super::probation::Probation;
@@ -45,7 +44,6 @@ pub struct OwnedPartition {
     /// Each partition has at most one AlterPartition request in flight.
     pub(super) isr_requests: mpsc::UnboundedSender<IsrRequest>,
     pub(super) flusher: FlushQueue,
-    pub(super) gathering: Gathering,
     pub(super) shard: Arc<Shard>,
     /// Set while the checkpoints may not show a change that the next append relies on.
     pub(super) due_checkpoint: Option<DueCheckpoint>,
@@ -85,7 +83,6 @@ impl OwnedPartition {
             is_idle: true,
             isr_requests,
             flusher,
-            gathering: Gathering::default(),
             shard,
             due_checkpoint: None,
             flush_until: 0,
