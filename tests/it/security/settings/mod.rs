@@ -84,6 +84,7 @@ const EFFECTS: &[Row] = &[
     (("connections.max.reauth.ms", "1"), &[], Session, ["open", "closed"]),
     (("connection.failed.authentication.delay.ms", "590000"), &[], WrongPassword, ["refused", "waiting"]),
     (("sasl.oauthbearer.expected.audience", "billing"), &[], Token(r#"{"sub": "a", "aud": "billing"}"#, 600), OUT_IN),
+    (("sasl.oauthbearer.allow.unverified.audience", "true"), &[], Token(r#"{"sub": "a", "aud": "billing"}"#, 600), OUT_IN),
     (("sasl.oauthbearer.expected.issuer", "ours"), &[], Token(r#"{"sub": "a", "iss": "theirs"}"#, 600), IN_OUT),
     (("sasl.oauthbearer.sub.claim.name", "email"), &[], Token(r#"{"email": "a"}"#, 600), OUT_IN),
     (("sasl.oauthbearer.clock.skew.seconds", "900"), &[], Token(r#"{"sub": "a"}"#, -300), OUT_IN),
