@@ -10,12 +10,12 @@ from functools import partial
 
 import disks
 import peers
-from peers import RECORD, TOOLS, Broker, Cluster
+from peers import RECORD, TOOLS, Broker
 from rounds import ROUNDS
 
 RATE, WRITTEN, REQUESTS = "MB/s", "device bytes for each byte", "write requests for each MB"
 PARTITIONS = 48
-# Retention keeps 2.4 GB of each replica, and deletes the rest while the load runs.
+# Retention keeps about 2.4 GB, and deletes the rest while the load runs.
 RETENTION = {"segment_bytes": 32 << 20, "retention_bytes": 32 << 20}
 PROPERTIES = ("log.segment.delete.delay.ms=0", "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000")
 MEMORY_BYTES = 2 << 30
@@ -39,12 +39,12 @@ def written(before, payload_bytes):
     }
 
 
-def default_batches(broker, megabytes, replicas=1):
+def default_batches(broker, megabytes):
     """Java with its default settings, at full speed. Nothing flushes the page cache between two rounds."""
     before, records = disks.counters(), megabytes * 10**6 // RECORD
     summary = java_producer(broker, "defaults", records, RECORD)
     rate = float(re.search(r"\(([\d.]+) MB/sec\)", summary).group(1)) * 2**20 / 1e6
-    return {RATE: rate} | written(before, replicas * records * RECORD)
+    return {RATE: rate} | written(before, records * RECORD)
 
 
 def trickle(broker):
@@ -62,14 +62,14 @@ def trickle(broker):
 
 
 @contextlib.contextmanager
-def running(disk, kind, nodes=1):
+def running(disk, kind):
     with disk():
-        target = Broker(kind, properties=PROPERTIES) if nodes == 1 else Cluster(kind, properties=PROPERTIES)
+        broker = Broker(kind, properties=PROPERTIES)
         try:
-            target.first.create_topic("defaults", PARTITIONS, **RETENTION)
-            yield target.first
+            broker.create_topic("defaults", PARTITIONS, **RETENTION)
+            yield broker
         finally:
-            target.stop()
+            broker.stop()
 
 
 def measure(report, _megabytes):
