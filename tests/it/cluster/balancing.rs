@@ -12,7 +12,7 @@ const TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 /// A move of a topic from [`with_slow_move`] takes minutes at this rate.
 const SLOW: (&str, &str) = ("strandline.balance.throttle.bytes.per.second", "65536");
 
-async fn call(cluster: &TestCluster, line: &str) -> (u16, Value) {
+pub(super) async fn call(cluster: &TestCluster, line: &str) -> (u16, Value) {
     request(&cluster.http_address(cluster.any()), line, "").await
 }
 

@@ -5,7 +5,7 @@ use strandline_tests::numbered::{expected, read, send};
 use strandline_tests::{TestCluster, eventually};
 use strandline_types::BrokerId;
 
-use super::balancing::succeed;
+use super::balancing::{call, succeed};
 
 async fn verdict(cluster: &TestCluster, id: i32) -> StopVerdict {
     succeed(cluster, &format!("GET /cluster/can-stop?node={id}")).await
@@ -115,7 +115,33 @@ async fn a_lease_outlasts_an_election_and_ends_by_a_release_its_expiry_or_a_rest
 
     let released: serde_json::Value = succeed(&cluster, "DELETE /cluster/stop-lease?node=1").await;
     assert_eq!(released["had_lease"], true);
+    let again: serde_json::Value = succeed(&cluster, "DELETE /cluster/stop-lease?node=1").await;
+    assert_eq!(again["had_lease"], false);
+    let (status, unknown) = call(&cluster, "DELETE /cluster/stop-lease?node=77").await;
+    assert!(
+        status != 200 && unknown.to_string().contains("77"),
+        "{unknown}"
+    );
     gets_lease(&cluster, 2, 500).await;
     gets_lease(&cluster, 1, HOUR_MS).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lease_of_a_node_that_the_controller_has_not_heard_ends_with_its_next_start() {
+    let mut cluster = TestCluster::start(3, &[]).await;
+    for id in [3, 2, 1] {
+        cluster.stop(id).await;
+    }
+    cluster.resume_together(&[1, 2]).await;
+    gets_lease(&cluster, 3, HOUR_MS).await;
+    let held = |cluster: &TestCluster| cluster.quorum(1).image().stop_lease(BrokerId(3));
+    let lease = eventually("node 1 knows the lease", || async { held(&cluster) }).await;
+    assert!(lease.incarnation.is_nil(), "{lease:?}");
+    cluster.resume(3).await;
+    eventually("the lease ends", || async {
+        held(&cluster).is_none().then_some(())
+    })
+    .await;
     cluster.stop_all().await;
 }

@@ -127,7 +127,12 @@ async fn release_lease(
     Query(query): Query<ReleaseQuery>,
 ) -> Response {
     run(&pages, async move |balancer| {
-        let had_lease = balancer.release_stop(BrokerId(query.node)).await?;
+        let node = BrokerId(query.node);
+        let had_lease = balancer.release_stop(node).await?;
+        if !had_lease {
+            let verdict = balancer.check_stop(node, StopRule::Available).await;
+            verdict.ok_or_else(|| unknown_node(node))?;
+        }
         Ok(json!({"node": query.node, "had_lease": had_lease}))
     })
     .await
