@@ -1,6 +1,6 @@
 //! Replication through the bucket, on three brokers in three racks.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use strandline_client::{ClientOptions, Cluster, Producer, ProducerOptions};
 use strandline_tests::{Fault, S3Server, TestCluster, frame, produce_of};
@@ -275,11 +275,26 @@ async fn a_follower_that_restarts_between_its_section_and_its_fetch_gets_the_who
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_waits_for_each_response_is_replicated_directly_and_named() {
-    let mut zones = Zones::start(&[]).await;
+    // Slow followers delay each response by more than the pause that the client may make.
+    let slow_followers = [
+        ("replica.fetch.min.bytes", "1000000"),
+        ("replica.fetch.wait.max.ms", "300"),
+    ];
+    let mut zones = Zones::start_with(&slow_followers, &[]).await;
     zones.write_until_more(BY_RELAY).await;
     let mut client = zones.cluster.client(zones.leader).await;
     strandline_tests::within(strandline_tests::PATIENCE, "the fallback", async || {
-        produce(&mut client, "t", 200, 100).await;
+        for _ in 0..10 {
+            // Current timestamps show no backlog, which would be another reason to fall back.
+            let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+            let records = [RecordToWrite {
+                timestamp: now.as_millis() as i64,
+                value: Some(vec![7; 1000].into()),
+                ..RecordToWrite::default()
+            }];
+            let produced = client.produce("t", 0, Compression::None, &records);
+            produced.await.unwrap();
+        }
         (zones.metric(zones.leader, "slow_client").await > 0).then_some(())
     })
     .await

@@ -26,7 +26,7 @@
 //! the rejected one (ADR 12).
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use strandline_node::limits::memory::Slowness;
 use strandline_node::security::peer::Peer;
@@ -54,6 +54,15 @@ pub struct ConnectionAdmission {
     relay_client: Option<Box<RelayClient>>,
     /// Set from the first request that waits for the relay.
     is_held: bool,
+}
+
+impl ConnectionAdmission {
+    /// See [`RelayClient::note_pause`]. Only a connection that the relay knows calls `pause`.
+    pub fn note_pause(&mut self, pause: impl FnOnce() -> Option<Duration>) {
+        if let Some(client) = &mut self.relay_client {
+            client.note_pause(pause());
+        }
+    }
 }
 
 /// An error for all batches of a request, with its message.

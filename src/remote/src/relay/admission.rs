@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use strandline_node::runtime::clock::now_ms;
@@ -36,6 +36,16 @@ pub struct Offer<'a> {
 pub struct RelayClient {
     pace: ClientPace,
     last: Option<Ticket>,
+    pause: Option<Duration>,
+}
+
+impl RelayClient {
+    /// Precedes each request. `pause` is the time since the connection's last response, or `None`
+    /// while a response is outstanding.
+    #[doc(hidden)]
+    pub fn note_pause(&mut self, pause: Option<Duration>) {
+        self.pause = pause;
+    }
 }
 
 /// Shared by the requests of an object.
@@ -186,7 +196,8 @@ impl Relay {
             wall_ms,
             bytes,
             age_ms: wall_ms.saturating_sub(oldest.unwrap_or(0)),
-            gap: released.map(|at| now.duration_since(*at)),
+            // A slow disk or follower delays the response, and that time is not the client's.
+            gap: released.map(|at| client.pause.unwrap_or(now.duration_since(*at))),
         };
         {
             let state = &mut *self.state.lock();

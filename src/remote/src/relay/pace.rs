@@ -67,7 +67,8 @@ pub(super) struct Arrival {
     pub bytes: usize,
     /// Of the newest record in its oldest batch, by the client's timestamp.
     pub age_ms: i64,
-    /// Since the release of the request before; `None` while that one still waits.
+    /// Since the response to the request before, or since its release if it has no response yet.
+    /// `None` while that request still waits for the relay.
     pub gap: Option<Duration>,
 }
 

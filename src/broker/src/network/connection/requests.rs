@@ -53,6 +53,7 @@ impl Requests<'_> {
             return Ok(None);
         };
         let in_flight = self.login.begin_request();
+        self.admission.note_pause(|| in_flight.pause_before());
         let api = requested_api(self.frames.head(length));
         self.wait_for_quotas(length, api).await;
         let (frame, memory_wait) = self.frames.read_frame(length).await?;

@@ -28,6 +28,14 @@ pub(super) struct Connection {
 /// Marks its connection as busy until it is dropped.
 pub(crate) struct InFlight(Arc<Connection>);
 
+impl InFlight {
+    /// The time since the end of the request before. `None` while that one is in flight too.
+    pub fn pause_before(&self) -> Option<Duration> {
+        let is_alone = self.0.requests.load(Ordering::Acquire) == 1;
+        is_alone.then(|| self.0.used_at().elapsed())
+    }
+}
+
 impl Drop for InFlight {
     fn drop(&mut self) {
         let used_ms = self.0.accepted_at.elapsed().as_millis() as u64;
