@@ -273,6 +273,32 @@ async fn a_follower_that_restarts_between_its_section_and_its_fetch_gets_the_who
     zones.compare().await;
 }
 
+/// A current timestamp shows no backlog, which would be another reason to fall back.
+async fn produce_now(client: &mut Client, topic: &str) {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
+    let records = [RecordToWrite {
+        timestamp: now.as_millis() as i64,
+        value: Some(vec![7; 1000].into()),
+        ..RecordToWrite::default()
+    }];
+    let produced = client.produce(topic, 0, Compression::None, &records);
+    produced.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_for_a_direct_topic_does_not_make_a_client_look_as_if_it_waited() {
+    let mut zones = Zones::start(&[]).await;
+    zones.cluster.create_on("direct", &[zones.leader]).await;
+    zones.write_until_more(BY_RELAY).await;
+    let mut client = zones.cluster.client(zones.leader).await;
+    for _ in 0..30 {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        produce_now(&mut client, "direct").await;
+        produce_now(&mut client, "t").await;
+    }
+    assert_eq!(zones.metric(zones.leader, "slow_client").await, 0);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_waits_for_each_response_is_replicated_directly_and_named() {
     // Slow followers delay each response by more than the pause that the client may make.
@@ -285,15 +311,7 @@ async fn a_client_that_waits_for_each_response_is_replicated_directly_and_named(
     let mut client = zones.cluster.client(zones.leader).await;
     strandline_tests::within(strandline_tests::PATIENCE, "the fallback", async || {
         for _ in 0..10 {
-            // Current timestamps show no backlog, which would be another reason to fall back.
-            let now = SystemTime::UNIX_EPOCH.elapsed().unwrap();
-            let records = [RecordToWrite {
-                timestamp: now.as_millis() as i64,
-                value: Some(vec![7; 1000].into()),
-                ..RecordToWrite::default()
-            }];
-            let produced = client.produce("t", 0, Compression::None, &records);
-            produced.await.unwrap();
+            produce_now(&mut client, "t").await;
         }
         (zones.metric(zones.leader, "slow_client").await > 0).then_some(())
     })

@@ -36,6 +36,9 @@ pub struct Offer<'a> {
 pub struct RelayClient {
     pace: ClientPace,
     last: Option<Ticket>,
+    /// Whether `last` belongs to the connection's newest request.
+    is_last_newest: bool,
+    /// Between the response to `last` and the request after it.
     pause: Option<Duration>,
 }
 
@@ -44,7 +47,8 @@ impl RelayClient {
     /// while a response is outstanding.
     #[doc(hidden)]
     pub fn note_pause(&mut self, pause: Option<Duration>) {
-        self.pause = pause;
+        let follows_last = std::mem::take(&mut self.is_last_newest);
+        self.pause = pause.filter(|_| follows_last);
     }
 }
 
@@ -138,6 +142,7 @@ impl Relay {
         let added = (count > 0).then(|| self.add(client, offer, candidates))?;
         let added = added.map_err(|reason| stats.fall_back(reason, count)).ok();
         client.last = added.as_ref().map(|(ticket, _)| ticket.clone());
+        client.is_last_newest = added.is_some();
         added
     }
 

@@ -67,8 +67,8 @@ pub(super) struct Arrival {
     pub bytes: usize,
     /// Of the newest record in its oldest batch, by the client's timestamp.
     pub age_ms: i64,
-    /// Since the response to the request before, or since its release if it has no response yet.
-    /// `None` while that request still waits for the relay.
+    /// Since the response to the relayed request before, if this one is the next after that response.
+    /// Otherwise since that request's release, and `None` while it still waits.
     pub gap: Option<Duration>,
 }
 
