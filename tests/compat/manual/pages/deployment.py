@@ -85,5 +85,5 @@ for arguments in ("up -d --build --wait", "exec strandline-1 strandline tier sta
     page.elsewhere(f"docker compose {arguments}$", "tests/deploy/run", f"compose {arguments}")
 # Grafana's image cannot be built without a registry.
 page.elsewhere(r"docker compose --profile monitoring up -d$", "tests/deploy/run", "compose --profile monitoring up -d prometheus")
-page.elsewhere(r"kubectl create secret", "tests/deploy/chart_operations.py", 'printed(ROOT / "docs/DEPLOYMENT.md", "Kubernetes")')
+page.elsewhere(r"kubectl create secret", "tests/deploy/release_case.py", 'printed(ROOT / "docs/DEPLOYMENT.md", "Kubernetes")')
 page.elsewhere(r"helm install strandline", "tests/deploy/chart_operations.py", 'printed(CHART / "README.md", "Restore")')
