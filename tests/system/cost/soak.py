@@ -175,6 +175,8 @@ def soak(machine: Machine) -> None:
     sh(f"{STRANDLINE} link create old --topics mirrored --http 127.0.0.1:9641")
     lasting, began = LastingClients(cluster), time.monotonic()
     for number in itertools.takewhile(lambda _: time.monotonic() < began + 60 * float(os.environ.get("MINUTES", "60")), itertools.count()):
+        # A late round is not made up for. Resources follow the load, so a faster last quarter would look like a leak.
+        round_ends = time.monotonic() + SECONDS
         create(f"t{number}", KINDS[number % 3])
         use(cluster, f"t{number}", number)
         lasting.work()
@@ -185,7 +187,7 @@ def soak(machine: Machine) -> None:
             flat, pools, work = sample(cluster, proxy)
             samples.append((flat, pools, work | {"the share group": lasting.shared_records}))
             print(f"{time.monotonic() - began:.0f} s", flat, {name: value for name, value in pools.items() if value >= 1}, flush=True)
-        time.sleep(max(0, began + (number + 1) * SECONDS - time.monotonic()))
+        time.sleep(max(0, round_ends - time.monotonic()))
     measured(f"{number + 1} topics, producers and groups; the medians of each quarter:")
     judge(samples)
 
