@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster import Cluster, main, measured
 from machine import Machine
 from proxy import Proxy
-from topics import REMOTE, offload, producer_of
+from topics import REMOTE, cpu_by_program, cpu_since, offload, producer_of
 
 FIRST_BYTE = 0.05
 RECORD_BYTES = 1000
@@ -41,9 +41,12 @@ def run(cluster: Cluster, proxy: Proxy, program: str, *arguments: object) -> lis
     cluster.first.start()
     proxy.downloaded, proxy.delay = 0, lambda _number: FIRST_BYTE
     command = ["java", "-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", program, cluster.first.address, *map(str, arguments)]
+    cpu = cpu_by_program()
     output = subprocess.run(command, check=True, timeout=300, stdout=subprocess.PIPE).stdout
     proxy.delay = lambda _number: 0
-    return [float(seconds) for seconds in output.split()]
+    seconds = [float(number) for number in output.split()]
+    measured(f"{program}: {seconds[-1]:.2f} s; CPU time beside the client: {cpu_since(cpu)}")
+    return seconds
 
 
 def report(title: str, proxy: Proxy, seconds: float, control_seconds: float, part: float = 1) -> bool:
@@ -96,13 +99,16 @@ def kafka_streams(cluster: Cluster, proxy: Proxy) -> None:
         cluster.create(topic, 1, f"{REMOTE} flush.messages=1000000000")
     fill(cluster, [(topic, 0) for topic in topics], RECORDS)
     job = ("StreamsReplay", "input-", INPUTS, RECORDS, Path(sys.argv[1]) / "state")
-    [local] = run(cluster, proxy, *job)
+
+    def replay() -> float:
+        return statistics.median(run(cluster, proxy, *job)[0] for _ in range(ROUNDS))
+
+    local = replay()
     for topic in topics:
         cluster.alter(topic, "segment.ms=100")
     for topic in topics:
         offload(cluster, topic)
-    [remote] = run(cluster, proxy, *job)
-    assert report("Kafka Streams", proxy, remote, local)
+    assert report("Kafka Streams", proxy, replay(), local)
 
 
 CASES = {"flink": ("FlinkReplay", flink), "kafka_streams": ("StreamsReplay", kafka_streams)}
