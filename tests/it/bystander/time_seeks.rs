@@ -31,7 +31,9 @@ async fn seeks_that_hang_keep_nobody_from_remote_records_or_from_seeking() {
     let request = seek_request(&[("t", 20, timestamp(1)); 10], i32::MAX);
     let requests = ["job-a", "job-b", "job-c"];
     let requests = requests.map(|id| frame_of(id, ApiKey::ListOffsets, 10, &request));
-    let job = Job::start(&broker.address(), 3, move |n| requests[n % 3].clone()).await;
+    // One request runs only as many lookups as its client has turns. With a second connection, each
+    // client needs its reserved turns too, in whichever order the requests arrive.
+    let job = Job::start(&broker.address(), 6, move |n| requests[n % 3].clone()).await;
     eventually("the job has its turns, and waits for more", || async {
         let waiting = metric(&broker, "strandline_pool_waiting{pool=\"remote-lookups\"").await;
         let used = metric(&broker, LOOKUPS_USED).await;
