@@ -1,7 +1,7 @@
 //! The calls of Linux.
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt;
@@ -11,6 +11,7 @@ use std::path::Path;
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, Mode, OFlags};
 use rustix::io::ReadWriteFlags;
+use rustix::net::{SendAncillaryBuffer, SendFlags};
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 
 use crate::ProcessUsage;
@@ -85,6 +86,15 @@ pub fn send_file(
         Some(&mut position),
         length,
     )?)
+}
+
+/// Sends bytes that a [`send_file`] follows at once. The kernel puts both into one packet, so the
+/// peer wakes once.
+#[doc(hidden)]
+pub fn send_before_file(socket: impl AsFd, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+    let control = &mut SendAncillaryBuffer::default();
+    let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+    Ok(rustix::net::sendmsg(socket, bytes, control, flags)?)
 }
 
 /// Sets the nice value of the calling thread.

@@ -2,7 +2,7 @@
 #![allow(clippy::unnecessary_wraps)] // The signatures are those of Linux.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::num::NonZeroU64;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
@@ -113,6 +113,12 @@ pub fn send_file(
     let read = rustix::io::pread(file, &mut buffer, position)?;
     buffer.truncate(read);
     Ok(rustix::io::write(socket, &buffer)?)
+}
+
+/// Sends bytes that a [`send_file`] follows at once.
+#[doc(hidden)]
+pub fn send_before_file(socket: impl AsFd, bytes: &[IoSlice<'_>]) -> io::Result<usize> {
+    Ok(rustix::io::writev(socket, bytes)?)
 }
 
 /// Always fails: POSIX gives a nice value only to a whole process.

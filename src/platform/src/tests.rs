@@ -1,7 +1,7 @@
 //! Both paths against the same expectations.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read};
+use std::io::{ErrorKind, IoSlice, Read};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixStream;
 
@@ -15,12 +15,15 @@ macro_rules! expectations {
             fs::write(&path, b"0123456789").unwrap();
             let file = File::open(&path).unwrap();
             let (sender, mut receiver) = UnixStream::pair().unwrap();
+            let head = [IoSlice::new(b"a"), IoSlice::new(b"b")];
+            assert_eq!(send_before_file(&sender, &head).unwrap(), 2);
             assert_eq!(send_file(&sender, &file, 2, 3).unwrap(), 3);
             assert_eq!(send_file(&sender, &file, 8, 100).unwrap(), 2);
             assert_eq!(send_file(&sender, &file, 10, 100).unwrap(), 0);
+            let mut received = [0; 7];
+            receiver.read_exact(&mut received).unwrap();
+            assert_eq!(&received, b"ab23489");
             let mut bytes = [0; 5];
-            receiver.read_exact(&mut bytes).unwrap();
-            assert_eq!(&bytes, b"23489");
             sync_tree(&File::open(directory.path()).unwrap(), directory.path()).unwrap();
             rename(&path, &path.with_extension("old")).unwrap();
             assert!(!path.exists() && path.with_extension("old").exists());

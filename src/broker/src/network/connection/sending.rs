@@ -53,7 +53,7 @@ pub(super) async fn send_range(
     let sending = match writer {
         WriteHalf::Plain(writer) => {
             let socket: &TcpStream = writer.as_ref();
-            make_progress(to, |cx| poll_send(socket, cx, range, turn)).await
+            make_progress(to, |cx| poll_send(socket, cx, || send(socket, range, turn))).await
         }
         WriteHalf::Tls(_) => write_all(to, writer, range, turn).await,
     };
@@ -66,15 +66,15 @@ pub(super) async fn send_range(
     Ok(sent == turn)
 }
 
-fn poll_send(
+/// Calls `send` when the socket has room.
+pub(super) fn poll_send(
     socket: &TcpStream,
     cx: &mut Context<'_>,
-    range: &FileRange,
-    most: usize,
+    send: impl Fn() -> io::Result<usize>,
 ) -> Poll<io::Result<usize>> {
     loop {
         ready!(socket.poll_write_ready(cx))?;
-        match socket.try_io(Interest::WRITABLE, || send(socket, range, most)) {
+        match socket.try_io(Interest::WRITABLE, &send) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             sent => return Poll::Ready(sent),
         }

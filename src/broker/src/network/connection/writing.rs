@@ -15,6 +15,7 @@ use bytes::Buf;
 use futures::FutureExt;
 use strandline_node::limits::memory::Holder;
 use strandline_node::telemetry::disconnects::{Cause, RequestedApi};
+use strandline_platform::send_before_file;
 use strandline_remote::Tier;
 use strandline_security::WriteHalf;
 use strandline_tiering::governor::{Governor, Way};
@@ -22,11 +23,12 @@ use strandline_types::Piece;
 use strandline_wire::ApiKey;
 use strandline_wire::frame::ResponseFrame;
 use tokio::io::AsyncWrite;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use super::end::{End, close};
 use super::pace::{STOPPED, poll_in_time, write_in_time};
-use super::sending::send_range;
+use super::sending::{poll_send, send_range};
 use crate::network::table::InFlight;
 use strandline_api::response::{Answer, PendingResponse};
 use strandline_api::{RequestHandler, Services};
@@ -244,7 +246,15 @@ async fn write_bytes(
         (!taken.is_empty()).then(|| IoSlice::new(taken))
     });
     let slices: Vec<IoSlice<'_>> = slices.collect();
-    let write = |cx: &mut Context<'_>| Pin::new(&mut *writer).poll_write_vectored(cx, &slices);
+    let next = parts.get(slices.len());
+    let precedes_file = matches!(next, Some(Piece::File(range)) if range.length > 0);
+    let write = |cx: &mut Context<'_>| match &mut *writer {
+        WriteHalf::Plain(writer) if precedes_file => {
+            let socket: &TcpStream = writer.as_ref();
+            poll_send(socket, cx, || send_before_file(socket, &slices))
+        }
+        writer => Pin::new(writer).poll_write_vectored(cx, &slices),
+    };
     let mut written = make_progress(to, write).await?;
     while let Some(Piece::Bytes(part)) = parts.front_mut() {
         let taken = written.min(part.len());
