@@ -99,7 +99,8 @@ pub fn flush_segments(directory: &Path, segments: &[Arc<Segment>]) -> Result<(),
         flush_each(segments, segments.len(), |segment| flush_one(segment))?;
     } else {
         let file_system = FileSystem::watch(directory);
-        let is_here = |segment: &&Arc<Segment>| file_system.has(segment.device());
+        // The marks of a recycled file must learn of its flush.
+        let is_here = |s: &&Arc<Segment>| file_system.has(s.device()) && !s.recycled.is_recycled();
         let (here, elsewhere): (Vec<_>, Vec<_>) = segments.iter().partition(is_here);
         for segment in &here {
             let written = segment.write_buffer_for_flush();
@@ -135,7 +136,8 @@ impl Segment {
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.write_buffer_for_flush()?;
         let file = self.file().map_err(before_flush)?;
-        self.durability.flush_with(|| file.sync_data())
+        let flush = || self.recycled.flush_with(|| file.sync_data());
+        self.durability.flush_with(flush)
     }
 }
 

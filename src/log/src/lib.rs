@@ -50,6 +50,7 @@ mod partition_log;
 mod producer_state;
 mod read;
 mod recovery;
+mod recycling;
 mod released;
 mod relocation;
 pub mod retention;
@@ -97,6 +98,8 @@ pub use producer_state::{
     ActiveProducer, ProducerState, SequenceError, Verifications, decode_snapshot, read_snapshot,
 };
 pub use read::LogSlice;
+#[doc(hidden)]
+pub use recycling::segment_file_bytes;
 #[allow(deprecated)]
 pub use released::remove_gently;
 pub use relocation::Relocation;

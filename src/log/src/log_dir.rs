@@ -78,6 +78,8 @@ pub struct DiskSpace {
 /// A directory that was full has room again when this much is free above its reserve, or a share of a small disk.
 const ROOM_AGAIN_BYTES: u64 = 64 << 20;
 const ROOM_AGAIN_SHARE: u64 = 32;
+/// Files are recycled only while this share of the disk is free above its reserve.
+const RECYCLING_SHARE: u64 = 10;
 
 impl DiskSpace {
     /// The present space of the file system that has `path`, without a reserve.
@@ -132,6 +134,13 @@ impl DiskSpace {
     /// Whether a directory that was full may be used again: not for a few records only.
     pub fn has_room_again(&self) -> bool {
         let margin = ROOM_AGAIN_BYTES.min(self.total_bytes() / ROOM_AGAIN_SHARE);
+        self.available_bytes() > self.reserve.load(Ordering::Acquire).saturating_add(margin)
+    }
+
+    /// Whether the files of deleted segments may keep their space.
+    #[doc(hidden)]
+    pub fn has_room_to_recycle(&self) -> bool {
+        let margin = self.total_bytes() / RECYCLING_SHARE;
         self.available_bytes() > self.reserve.load(Ordering::Acquire).saturating_add(margin)
     }
 

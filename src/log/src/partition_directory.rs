@@ -19,6 +19,7 @@ use crate::first_segment::is_marker;
 use crate::log_dir::LogDir;
 use crate::log_start::LOG_START;
 use crate::producer_state::EXPIRED_MARKER;
+use crate::recycling::is_recycling_marker;
 use crate::relocation::REPLACES_ANOTHER;
 use crate::segment::EXTENSIONS;
 use crate::transaction_checksums::CHECKPOINT;
@@ -335,6 +336,7 @@ pub(crate) fn is_own(entry: &fs::DirEntry) -> bool {
             _ => name,
         };
         is_marker(Path::new(name))
+            || is_recycling_marker(&entry.path())
             || name == EXPIRED_MARKER
             || NAMES.contains(&final_name)
             || final_name.split_once('.').is_some_and(is_of_segment)

@@ -19,6 +19,7 @@ use crate::durability::{Durability, FileId};
 use crate::error::LogError;
 use crate::index::{OffsetIndex, TimeIndex};
 use crate::open_files::PooledFile;
+use crate::recycling::RecycledFile;
 use crate::transaction_index::TransactionIndex;
 use crate::write_buffer::WriteBuffer;
 
@@ -29,6 +30,7 @@ pub struct Segment {
     pub log_path: PathBuf,
     log: PooledFile,
     pub(crate) buffer: WriteBuffer,
+    pub(crate) recycled: RecycledFile,
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) transaction_index: TransactionIndex,
@@ -42,7 +44,7 @@ pub struct Segment {
     pub(crate) first_append_ms: AtomicI64,
     /// Wall clock at the last append, or the file's modification time.
     last_append_ms: AtomicI64,
-    pub(crate) durability: Durability,
+    pub(crate) durability: Arc<Durability>,
     /// The directory entry of this segment is not yet known to be durable.
     pub(crate) new_in_directory: AtomicBool,
     /// Bytes that were checked may have come from the disk again.
@@ -163,6 +165,7 @@ impl Segment {
             log_path,
             log,
             buffer: WriteBuffer::default(),
+            recycled: RecycledFile::default(),
             offset_index,
             time_index,
             transaction_index,
@@ -170,7 +173,7 @@ impl Segment {
             offset_of_max_timestamp: AtomicI64::new(base_offset + i64::from(relative)),
             first_append_ms: AtomicI64::new(modified),
             last_append_ms: AtomicI64::new(modified),
-            durability: Durability::default(),
+            durability: Arc::default(),
             new_in_directory: AtomicBool::new(new),
             came_back: Arc::default(),
             leaves_its_name: AtomicBool::new(false),
@@ -178,6 +181,18 @@ impl Segment {
             index_is_wrong: AtomicBool::new(false),
             is_short: AtomicBool::new(false),
         })
+    }
+
+    /// The empty segment that is written over this one's file.
+    pub(crate) fn into_recycled(self, recycled: RecycledFile) -> Self {
+        self.note_unsent();
+        Self {
+            recycled,
+            bytes: AtomicU64::new(0),
+            checked: CheckedBytes::none_of(0),
+            new_in_directory: AtomicBool::new(true),
+            ..self
+        }
     }
 
     /// The same segment, read and written through another file handle.

@@ -48,10 +48,14 @@ impl Segment {
 
     /// Removes the segment's files. Readers that hold the segment keep reading the unlinked files.
     pub(crate) fn remove_files(&self) -> Result<(), LogError> {
-        self.keep_files_open()?;
-        // First, so that no crash leaves an offset index without its log: a start takes that for a lost segment.
-        self.unlink(&["index"])?;
+        self.remove_offset_index()?;
         self.unlink(&EXTENSIONS)
+    }
+
+    /// The first step of a removal. No crash may leave an offset index without its log: a start takes that for a lost segment.
+    pub(crate) fn remove_offset_index(&self) -> Result<(), LogError> {
+        self.keep_files_open()?;
+        self.unlink(&["index"])
     }
 
     /// Writes the first `bytes` bytes of the log into a flushed temporary file, which a start removes.

@@ -13,7 +13,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, ThreadId};
@@ -31,6 +31,8 @@ const SEGMENT_BYTES: usize = 128 << 10;
 /// All buffers of a directory have at most this, and at most a share of a cgroup's memory limit.
 const DIRECTORY_BYTES: u64 = 32 << 20;
 const SHARE_OF_MEMORY: u64 = 64;
+/// The kernel's limit for one vectored write.
+const MAX_PIECES: usize = 1024;
 
 /// The sum of [`Reserved::bytes`] over all directories of the process.
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -228,8 +230,7 @@ impl Segment {
         if copy.bytes.is_empty() {
             return Ok(());
         }
-        let file = self.file();
-        let written = file.and_then(|file| file.write_all_at(&copy.bytes, copy.start));
+        let written = self.write_at(&[IoSlice::new(&copy.bytes)], copy.start);
         // On a full disk, a deleted file must be closed although its write fails.
         if written.is_err() && self.is_deleted() {
             self.release_buffer();
@@ -245,6 +246,25 @@ impl Segment {
             self.release_buffer();
         }
         Ok(())
+    }
+
+    /// Writes `pieces` into the file, whose bytes end at `position`.
+    pub(crate) fn write_at(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<()> {
+        let file = self.file()?;
+        let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let padding = self.recycled.padding(position + length);
+        let mut padded: Vec<_> = pieces.iter().copied().chain(padding).collect();
+        let mut left = padded.as_mut_slice();
+        let mut at = position;
+        while !left.is_empty() {
+            let written = rustix::io::pwritev(&file, left.get(..MAX_PIECES).unwrap_or(left), at)?;
+            if written == 0 {
+                return Err(ErrorKind::WriteZero.into());
+            }
+            at += written as u64;
+            IoSlice::advance_slices(&mut left, written);
+        }
+        self.recycled.mark(&file, pieces, position)
     }
 
     /// As [`Segment::write_buffer`], with the errors of [`LogError::postpones_flush`].

@@ -9,7 +9,7 @@ use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
 use nix::sys::resource::{UsageWho, getrusage};
-use rustix::fs::{Advice, Mode, OFlags};
+use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 use rustix::io::ReadWriteFlags;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
@@ -47,6 +47,24 @@ pub fn evict(file: &File, position: u64, length: Option<NonZeroU64>) -> io::Resu
         length,
         Advice::DontNeed,
     )?)
+}
+
+/// Takes all pages of a file out of the page cache, also those that a socket refers to, which
+/// [`evict`] leaves there. The file keeps its bytes and its blocks, unless the call fails or the
+/// machine crashes. Only ext4, XFS and F2FS support this.
+#[doc(hidden)]
+pub fn detach_pages(file: &File) -> io::Result<()> {
+    // A multiple of every block size, and of the largest run of pages that the cache keeps together.
+    const STEP_BYTES: u64 = 1 << 30;
+    let length = file.metadata()?.len();
+    // The kernel fills a run of pages that reaches beyond the file's end with zeros instead.
+    file.set_len(length.next_multiple_of(STEP_BYTES))?;
+    // Either call drops the pages of all blocks that it moves.
+    let moved = [FallocateFlags::INSERT_RANGE, FallocateFlags::COLLAPSE_RANGE]
+        .into_iter()
+        .try_for_each(|mode| rustix::fs::fallocate(file, mode, 0, STEP_BYTES));
+    file.set_len(length)?;
+    Ok(moved?)
 }
 
 /// Reads without waiting for the disk: `WouldBlock` if the bytes are not in the page cache.

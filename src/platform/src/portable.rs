@@ -85,6 +85,12 @@ pub fn evict(_file: &File, _position: u64, _length: Option<NonZeroU64>) -> io::R
     Ok(())
 }
 
+/// Always fails, so the caller must not write over bytes that it has sent.
+#[doc(hidden)]
+pub fn detach_pages(_file: &File) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
+}
+
 /// Always `WouldBlock`, so the caller reads on a thread that may wait.
 pub fn read_cached(_file: impl AsFd, _buffer: &mut [u8], _position: u64) -> io::Result<usize> {
     Err(ErrorKind::WouldBlock.into())

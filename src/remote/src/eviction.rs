@@ -216,10 +216,12 @@ impl RemoteLogManager {
             dir.refresh_space().ok()?;
             let mut disk = DiskUse::default();
             let mut tiered = Vec::new();
+            let mut old_bytes = 0;
             let all = partitions.all().into_iter();
             for partition in all.filter(|partition| partition.log_dir() == directory) {
                 let bytes = partition.view().local_bytes();
                 disk.log_bytes += bytes;
+                old_bytes += partition.old_bytes();
                 if partition.config().remote_storage_enable {
                     disk.tiered_bytes += bytes;
                     tiered.push(partition);
@@ -231,7 +233,7 @@ impl RemoteLogManager {
             disk.capacity_bytes = dir
                 .space
                 .available_bytes()
-                .saturating_add(disk.log_bytes + cached_bytes)
+                .saturating_add(disk.log_bytes + old_bytes + cached_bytes)
                 .saturating_sub(reserve_bytes(&config));
             disk.percent = config.number_of(keys::STRANDLINE_LOG_DIR_EVICTION_PERCENT) as u64;
             Some(MeasuredDisk {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use strandline_metadata::config::keys;
 use strandline_metadata::controller::ControllerContext;
-use strandline_metadata::features::{STRANDLINE_VERSION, TRANSACTION_VERSION};
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION, TRANSACTION_VERSION};
 use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
 use strandline_node::config::reserve_bytes;
 use strandline_node::limits::quotas::QuotaWindows;
@@ -89,6 +89,9 @@ impl MetadataPublisher {
         groups.follow_cluster(GroupCluster::new(image.clone(), &config));
         let level = image.feature_level(STRANDLINE_VERSION);
         partitions.log_dirs.set_level(level);
+        let recycling_ms = config.number_of(keys::STRANDLINE_LOG_DIR_RECYCLING_MS) as u64;
+        let recycling_ms = if level >= LEVEL_5 { recycling_ms } else { 0 };
+        partitions.log_dirs.set_recycling_ms(recycling_ms);
         let is_first = partitions.applied_index() == 0;
         let table = partitions.table();
         partitions

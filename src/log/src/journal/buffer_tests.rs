@@ -45,8 +45,7 @@ impl Directory {
         for log in &mut self.logs {
             append(log, batch(records, 1000)).unwrap();
         }
-        // No turn ends by time, however slow the machine is.
-        self.journal.0.lock().began = Instant::now();
+        self.journal.restart_clock();
         let segments: Vec<_> = self.logs.iter().map(active).collect();
         self.journal.flush(&segments).unwrap();
     }

@@ -48,7 +48,7 @@ use std::time::{Duration, Instant};
 
 use strandline_types::sync::Mutex;
 
-use crate::durability::FileId;
+use crate::durability::{Durability, FileId};
 use crate::error::{LogError, is_full, same};
 use crate::file_systems::FileSystem;
 use crate::flush::SegmentFlush;
@@ -136,6 +136,12 @@ impl FlushJournal {
         self.0.lock().created.map(|created| created.elapsed())
     }
 
+    /// No turn ends by time in the next commit, however slow the machine is.
+    #[cfg(test)]
+    pub(crate) fn restart_clock(&self) {
+        self.0.lock().began = Instant::now();
+    }
+
     #[cfg(test)]
     pub(crate) fn wait_for_turn(&self) {
         self.0.lock().settled().unwrap();
@@ -196,8 +202,29 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
 
 /// Whether a journal has ranges of `segment` that its own file may lack.
 pub(crate) fn is_journaled(segment: &Segment) -> bool {
-    let journal = segment.durability.journal().map(FlushJournal);
-    journal.is_some_and(|journal| journal.0.lock().has_ranges(segment.file_id()))
+    JournalRanges::of(segment).exist()
+}
+
+/// The ranges that a journal may have of a file, also after its segment is gone.
+#[derive(Debug)]
+pub(crate) struct JournalRanges {
+    file: FileId,
+    durability: Arc<Durability>,
+}
+
+impl JournalRanges {
+    pub fn of(segment: &Segment) -> Self {
+        Self {
+            file: segment.file_id(),
+            durability: segment.durability.clone(),
+        }
+    }
+
+    /// Waits for a commit that is in flight.
+    pub fn exist(&self) -> bool {
+        let journal = self.durability.journal();
+        journal.is_some_and(|journal| journal.lock().has_ranges(self.file))
+    }
 }
 
 /// The state of a [`FlushJournal`]. The flusher shares it with owners that truncate a segment.
@@ -493,6 +520,7 @@ impl Journal {
             return Ok(());
         }
         self.file_system.sync()?;
+        self.settling.flush_recycled(self.segments.values())?;
         self.settling = Settling::default();
         let names = self.file_names();
         (self.active, self.other) = (None, None);

@@ -14,6 +14,7 @@ use crate::checkpoint::read_offset_checkpoint;
 use crate::durability::FileId;
 use crate::log_dir::{LogDirError, RECOVERY_POINTS};
 use crate::partition_directory::PARTITION_METADATA;
+use crate::recycling::segment_file_bytes;
 use crate::segment::file_name;
 
 /// Fails if a segment in one of a broker's `log_dirs` lacks records that the journal of another one has.
@@ -50,8 +51,8 @@ fn moved_from(directory: &Path, log_dirs: &[PathBuf]) -> Option<PathBuf> {
             return None;
         }
         let lacks_ranges = |path: &PathBuf| {
-            let segment = fs::metadata(file_name(path, name.base_offset, "log"));
-            segment.is_ok_and(|segment| segment.len() < end)
+            let segment = segment_file_bytes(&file_name(path, name.base_offset, "log"));
+            segment.is_ok_and(|bytes| bytes < end)
                 && partition_name(path).as_ref() == Some(&name.partition)
                 && (expected.contains(partition) || is_older(path, name.file))
         };

@@ -10,6 +10,7 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches, ver
 
 use crate::durability::FileId;
 use crate::partition_directory::is_of_partition;
+use crate::recycling::trim_after_crash;
 
 #[derive(Debug)]
 pub(super) struct SegmentFile {
@@ -23,7 +24,7 @@ pub(super) struct SegmentFile {
 }
 
 /// The segments in all directories of partitions, also in those that were renamed. Other directories, such as
-/// `lost+found`, need not be readable.
+/// `lost+found`, need not be readable. Trims recycled files, whose old batches would stop a replay.
 pub(super) fn segment_files(directory: &Path) -> io::Result<Vec<SegmentFile>> {
     let mut all = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -32,6 +33,7 @@ pub(super) fn segment_files(directory: &Path) -> io::Result<Vec<SegmentFile>> {
         if name.is_some_and(is_of_partition) && path.is_dir() {
             let with_path =
                 |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+            trim_after_crash(&path).map_err(io::Error::other)?;
             all.extend(segments_in(&path).map_err(with_path)?);
         }
     }

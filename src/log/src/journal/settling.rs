@@ -62,6 +62,18 @@ impl Settling {
         self.end(thread.join().unwrap_or_else(panicked))
     }
 
+    /// Follows a flush of the file system, of which the marks of recycled files learn nothing.
+    /// Covers `others`, and the segments of a flush that was postponed.
+    pub fn flush_recycled<'a>(
+        &'a self,
+        others: impl Iterator<Item = &'a Weak<Segment>>,
+    ) -> Result<(), LogError> {
+        let is_recycled =
+            |s: &&Weak<Segment>| s.upgrade().is_some_and(|s| s.recycled.is_recycled());
+        let all = others.chain(self.segments.iter());
+        settle(&all.filter(is_recycled).cloned().collect::<Vec<_>>())
+    }
+
     fn end(&mut self, result: Result<(), LogError>) -> Result<(), LogError> {
         match result {
             Ok(()) => self.segments = Arc::default(),

@@ -22,9 +22,6 @@ use crate::producer_state::SequenceError;
 use crate::segment::Segment;
 use crate::transaction_index::AbortedTransaction;
 
-/// Kernel limit on buffers in one vectored write.
-const MAX_BUFFERS: usize = 1024;
-
 /// Where a batch went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
@@ -285,18 +282,16 @@ impl PartitionLog {
         }
         let active = self.active().clone();
         let start = active.bytes();
-        let ready = if start == 0 {
-            active.make_indexes()
-        } else {
-            Ok(())
-        };
+        let ready = prepare(&active, run.bytes);
         // First: a marker without its entry would show records that were aborted.
         let mut aborted = run.aborted.iter();
         let noted = ready.and_then(|()| aborted.try_for_each(|a| active.transaction_index.push(a)));
         if let Err(error) = noted.and_then(|()| run.write(&active, start)) {
             // The bytes behind `start` are garbage that no reader can see; the next append overwrites them. The
             // producer state already counts these batches.
-            let _ = active.file().and_then(|file| file.set_len(start));
+            if !active.recycled.is_recycled() {
+                let _ = active.file().and_then(|file| file.set_len(start));
+            }
             // An entry without its marker hides nothing.
             let _ = active.transaction_index.truncate(self.log_end_offset);
             let failed = || LogError::Io {
@@ -337,6 +332,17 @@ impl PartitionLog {
         self.log_end_offset = run.end_offset.expect("a run that is not empty has an end");
         Ok(())
     }
+}
+
+/// Readies the files of the active segment for so many more bytes.
+fn prepare(active: &Segment, bytes: u64) -> std::io::Result<()> {
+    if !active.recycled.has_room_for(active.bytes() + bytes) {
+        active.trim()?;
+    }
+    if active.bytes() == 0 {
+        active.make_indexes()?;
+    }
+    Ok(())
 }
 
 /// Whether an append may stay in its segment's write buffer.
@@ -385,7 +391,7 @@ impl PendingWrite {
         });
     }
 
-    fn write(&self, segment: &Arc<Segment>, mut position: u64) -> std::io::Result<()> {
+    fn write(&self, segment: &Arc<Segment>, position: u64) -> std::io::Result<()> {
         let mut slices = Vec::with_capacity(self.batches.len() * 2);
         for batch in &self.batches {
             slices.push(IoSlice::new(&batch.front));
@@ -399,17 +405,6 @@ impl PendingWrite {
         if buffer() {
             return Ok(());
         }
-        let file = segment.file()?;
-        let mut left = &mut slices[..];
-        while !left.is_empty() {
-            let count = left.len().min(MAX_BUFFERS);
-            let written = rustix::io::pwritev(&file, &left[..count], position)?;
-            if written == 0 {
-                return Err(std::io::ErrorKind::WriteZero.into());
-            }
-            position += written as u64;
-            IoSlice::advance_slices(&mut left, written);
-        }
-        Ok(())
+        segment.write_at(&slices, position)
     }
 }

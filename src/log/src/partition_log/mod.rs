@@ -8,6 +8,7 @@ mod cleaned;
 mod leader_epochs;
 mod open;
 mod producers;
+mod recycling;
 mod replace;
 mod restored;
 mod roll;
@@ -26,6 +27,7 @@ use crate::error::LogError;
 use crate::first_segment::FirstSegmentMarker;
 use crate::journal::RemovedSegments;
 use crate::producer_state::{ProducerState, Verifications};
+use crate::recycling::Spares;
 use crate::retention::SegmentAge;
 use crate::segment::{SealedSegment, Segment};
 use crate::transaction_checksums::TransactionChecksums;
@@ -64,6 +66,7 @@ pub struct PartitionLog {
     /// How often records were taken away at the end.
     cuts: u64,
     removed: RemovedSegments,
+    spares: Spares,
     checksums: TransactionChecksums,
     /// See [`PartitionLog::forget_sequences_below`].
     first_own_offset: Offset,

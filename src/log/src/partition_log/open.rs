@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use strandline_types::{EpochStart, Offset, TopicPartition};
 
@@ -16,6 +17,7 @@ use crate::journal::RemovedSegments;
 use crate::log_start::read_log_start;
 use crate::producer_state::Verifications;
 use crate::recovery::{Lineage, NOTHING_MAY_BE_CUT, Origin, Recovered, RecoveryInput, recover};
+use crate::recycling::Spares;
 
 /// How a log is opened.
 #[derive(Clone, Debug)]
@@ -150,6 +152,7 @@ impl PartitionLog {
             active_since: None,
             cuts: 0,
             removed: RemovedSegments::default(),
+            spares: Spares::new(Instant::now()),
             first_own_offset: 0,
             checksums,
         };

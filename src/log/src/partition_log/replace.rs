@@ -36,6 +36,7 @@ impl PartitionLog {
 
     /// After an error the log still has its segments, though their files may be gone.
     fn remove_all_segments(&mut self) -> Result<(), LogError> {
+        self.stop_recycling_for_truncation()?;
         self.first_segment.remove(&self.directory)?;
         self.cuts += 1;
         // The newest first: a crash leaves a log that is merely shorter.

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use strandline_types::{MonotonicMs, Now, Offset, TimestampMs, is_expired};
 use strandline_wire::batch::BatchHeader;
@@ -14,7 +15,7 @@ use crate::segment::{Segment, TIME_INDEX, file_name};
 use crate::transaction_repair::has_markers;
 
 impl PartitionLog {
-    /// Whether an append of these batches would roll the active segment, and so flush.
+    /// Whether an append of these batches would roll or trim the active segment, and so flush.
     #[doc(hidden)]
     pub fn may_roll(&self, mut headers: impl Iterator<Item = BatchHeader>) -> bool {
         let mut pending = 0;
@@ -25,7 +26,8 @@ impl PartitionLog {
             let rolls = self.must_roll(&header, pending, end);
             pending += header.size() as u64;
             end += i64::from(header.last_offset_delta) + 1;
-            rolls
+            let active = self.active();
+            rolls || !active.recycled.has_room_for(active.bytes() + pending)
         })
     }
 
@@ -102,6 +104,7 @@ impl PartitionLog {
     /// Seals the active segment and begins a new one.
     pub(super) fn roll(&mut self) -> Result<(), LogError> {
         self.write_buffer()?;
+        self.trim_active()?;
         self.active().finish_indexes()?;
         let snapshot = file_name(&self.directory, self.log_end_offset, "snapshot");
         self.producers
@@ -113,12 +116,18 @@ impl PartitionLog {
     /// Begins a segment at the log's end. If it cannot be made, nothing of it stays: the log goes on in the one before.
     pub(super) fn add_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
         self.mark_first_segment(0)?;
-        let segment = Segment::open(&self.directory, base_offset).inspect_err(|_| {
+        let recycled = self
+            .spares
+            .take(&self.directory, base_offset, Instant::now());
+        let mut segment = Segment::open(&self.directory, base_offset).inspect_err(|_| {
             for extension in ["log", "index", TIME_INDEX] {
                 // A file that was not made need not be removed.
                 let _ = std::fs::remove_file(file_name(&self.directory, base_offset, extension));
             }
         })?;
+        if let Some(recycled) = recycled {
+            segment = segment.into_recycled(recycled);
+        }
         self.push_segment(Arc::new(segment));
         Ok(())
     }
@@ -187,6 +196,7 @@ impl PartitionLog {
 
     /// Before a clean stop: indexes complete, a producer snapshot at the end, everything flushed by the caller after.
     pub fn prepare_to_close(&mut self) -> Result<(), LogError> {
+        self.stop_recycling()?;
         let active = self.active();
         active
             .push_time_entry()

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use strandline_types::Offset;
 
@@ -27,6 +28,7 @@ impl PartitionLog {
         if offset >= self.log_end_offset {
             return Ok(false);
         }
+        self.stop_recycling_for_truncation()?;
         self.removed.withdraw_from(offset, &self.directory)?;
         if offset <= self.segments[0].base_offset {
             if offset < self.log_start_offset {
@@ -210,8 +212,12 @@ impl PartitionLog {
         self.unflushed
             .retain(|s| !gone.iter().any(|g| Arc::ptr_eq(g, s)));
         self.shared_segments = Arc::new(self.segments.clone());
+        if everything {
+            // An operator who empties a topic wants its space.
+            self.stop_recycling()?;
+        }
         for segment in gone {
-            segment.remove_files()?;
+            self.spares.delete(&segment, Instant::now())?;
         }
         Ok(())
     }

@@ -268,7 +268,7 @@ impl RemoteLogManager {
                 event_timestamp_ms,
                 ..entry.clone()
             };
-            let (files, check) = self.find_segment(partition, &started).await?;
+            let (files, check, _segment) = self.find_segment(partition, &started).await?;
             let uploader = self.tier.uploader.clone();
             let topic = partition.topic_partition.topic.clone();
             // Allocated on this task's own thread, so that the arenas of the blocking threads stay small.

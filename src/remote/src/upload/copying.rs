@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use strandline_log::{AbortedTransaction, LogView, encode_transaction_index, read_snapshot};
+use strandline_log::{
+    AbortedTransaction, LogView, Segment, encode_transaction_index, read_snapshot,
+};
 use strandline_metadata::config::storage_class;
 use strandline_metadata::features::{PAGES, STRANDLINE_VERSION};
 use strandline_replica::partition::Partition;
@@ -22,7 +24,7 @@ impl RemoteLogManager {
         partition: &Arc<Partition>,
         started: &RemoteLogSegmentMetadata,
     ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
-        let (files, check) = self.find_segment(partition, started).await?;
+        let (files, check, _segment) = self.find_segment(partition, started).await?;
         let topic = &partition.topic_partition.topic;
         let class = storage_class(self.node.quorum.image().topic_configs(topic));
         let uploader = self.tier.uploader.with_storage_class(class);
@@ -32,12 +34,13 @@ impl RemoteLogManager {
         Ok(uploaded.inspect_err(|error| report_corruption(partition, error))?)
     }
 
-    /// The files of a sealed local segment, and the check of its batches.
+    /// The files of a sealed local segment, and the check of its batches. The caller holds the
+    /// segment while it reads, because the file of a deleted one may be written over.
     pub(crate) async fn find_segment(
         &self,
         partition: &Partition,
         started: &RemoteLogSegmentMetadata,
-    ) -> Result<(SegmentFiles, Box<BatchCheck>), RemoteLogError> {
+    ) -> Result<(SegmentFiles, Box<BatchCheck>, Arc<Segment>), RemoteLogError> {
         let base = started.base_offset;
         let end = started.end_offset;
         let found = partition.run(move |owned| {
@@ -47,9 +50,9 @@ impl RemoteLogManager {
             Some((sealed, log.epoch_range(0, end), Arc::new(log.view())))
         });
         let (sealed, lineage, view) = found.await?.ok_or(RemoteLogError::SegmentGone(base))?;
-        if let Some((_, segment)) = view.segment_for(base) {
-            segment.check_complete()?;
-        }
+        let segment = view.segment_for(base).map(|(_, segment)| segment.clone());
+        let segment = segment.ok_or(RemoteLogError::SegmentGone(base))?;
+        segment.check_complete()?;
         let config = partition.config();
         let level = self.node.quorum.image().feature_level(STRANDLINE_VERSION);
         let aborted = aborted_transactions(&view, started).await?;
@@ -79,7 +82,7 @@ impl RemoteLogManager {
                 aborted,
             }),
         }));
-        Ok((files, check))
+        Ok((files, check, segment))
     }
 }
 

@@ -102,6 +102,7 @@ impl OwnedPartition {
                 Effect::Truncate(offset) => drop(self.change_log(|log| log.truncate(offset))),
                 Effect::GoOffline => self.handle.set_offline(),
                 Effect::Publish => {
+                    self.handle.set_old_bytes(self.log.old_bytes());
                     self.handle.publish(self.log.view());
                     self.publish_leadership();
                 }

@@ -180,6 +180,7 @@ pub struct Partition {
     pub(super) epoch_checkpoint: OnceLock<Arc<EpochCheckpoint>>,
     /// A reader did not find a file; the owner has not checked its files yet.
     pub(super) misses_file: AtomicBool,
+    old_bytes: AtomicU64,
 }
 
 impl std::fmt::Debug for Partition {
@@ -211,6 +212,7 @@ impl Partition {
             revision: AtomicU64::new(0),
             epoch_checkpoint: OnceLock::new(),
             misses_file: AtomicBool::new(false),
+            old_bytes: AtomicU64::new(0),
             view: RwLock::new(Arc::new(view)),
             config: ArcSwap::from_pointee(config),
             role: ArcSwap::from_pointee(Role {
@@ -281,6 +283,16 @@ impl Partition {
     /// The view of the log that was published last.
     pub fn view(&self) -> Arc<LogView> {
         Arc::clone(&self.view.read())
+    }
+
+    /// The space that the files of deleted segments take until they are written over.
+    #[doc(hidden)]
+    pub fn old_bytes(&self) -> u64 {
+        self.old_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_old_bytes(&self, bytes: u64) {
+        self.old_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The batches of idempotent producers that this replica has rejected recently.

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use rustix::io::Errno;
 use strandline_log::{DiskSpace, LogDir, LogError};
@@ -68,6 +69,8 @@ pub struct Health {
     pub(crate) disks: DiskStates,
     directories: Vec<Directory>,
     changed: Notify,
+    /// `strandline.log.dir.recycling.ms`, or 0 below level 5.
+    recycling_ms: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -102,6 +105,7 @@ impl Health {
         Arc::new(Self {
             directories: directories.collect(),
             changed: Notify::new(),
+            recycling_ms: AtomicU64::new(0),
             corrupt: CorruptSegments::default(),
             disks: DiskStates::default(),
         })
@@ -173,6 +177,17 @@ impl Health {
     pub fn tiered_appended_bytes(&self, index: usize) -> u64 {
         let directory = self.directories.get(index);
         directory.map_or(0, |d| d.tiered_appended_bytes.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_recycling_ms(&self, ms: u64) {
+        self.recycling_ms.store(ms, Ordering::Relaxed);
+    }
+
+    /// How long the bytes of deleted segments may stay in a directory. `None`: not at all.
+    pub(super) fn recycling_age(&self, index: usize) -> Option<Duration> {
+        let ms = self.recycling_ms.load(Ordering::Relaxed);
+        let has_room = self.directories.get(index)?.space.has_room_to_recycle();
+        (ms > 0 && has_room).then(|| Duration::from_millis(ms))
     }
 
     pub(crate) fn has_space_to_clean(&self, index: usize) -> bool {

@@ -2,6 +2,7 @@
 //! replica is checked within a second of a message, and else at its next deadline (`deadlines.rs`).
 
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use strandline_log::PartitionLog;
 use strandline_node::runtime::clock::monotonic;
@@ -75,12 +76,15 @@ impl OwnedPartition {
         let log = self.log_state();
         let timer = self.machine.deadline(check.timeouts(), &log, monotonic());
         let roll = self.log.roll_deadline(check.now);
-        timer.into_iter().chain(roll).min()
+        // The disk may fill, or the setting change, without a message.
+        let review = self.log.is_recycling().then_some(check.now.monotonic);
+        timer.into_iter().chain(roll).chain(review).min()
     }
 
     pub(super) fn check_may_flush(&mut self, check: &PeriodicCheck) -> bool {
         !self.handle.is_offline()
-            && (self.handle.misses_file.load(Ordering::Acquire)
+            && (self.review_recycling()
+                || self.handle.misses_file.load(Ordering::Acquire)
                 || check.has_level_3 && self.log.has_outdated_checksums()
                 || self.log.is_roll_overdue(check.now))
     }
@@ -99,7 +103,28 @@ impl OwnedPartition {
         let changed = self.review_probation(check);
         self.note_polls();
         self.step(Event::Timer(check.timeouts()));
-        changed | self.roll_if_overdue(check.now)
+        changed | self.remove_expired_bytes() | self.roll_if_overdue(check.now)
+    }
+
+    /// Precedes each check. Only a check on a disk thread removes bytes, so the result is kept.
+    fn review_recycling(&mut self) -> bool {
+        let partition = &self.handle;
+        // The deadline for the erasure of a value has no place for old bytes.
+        let max_age = partition.health.recycling_age(partition.log_dir());
+        let max_age = max_age.filter(|_| !partition.config().cleanup_policy.compact);
+        self.has_expired_bytes = self.log.review_recycling(max_age, Instant::now());
+        self.has_expired_bytes
+    }
+
+    fn remove_expired_bytes(&mut self) -> bool {
+        let is_due = std::mem::take(&mut self.has_expired_bytes);
+        if is_due
+            && let Err(error) = self.change_log(|log| log.remove_expired_bytes(Instant::now()))
+        {
+            let partition = &self.handle.topic_partition;
+            tracing::warn!(%partition, %error, "the bytes of a deleted segment were not removed");
+        }
+        is_due
     }
 
     pub(super) fn checkpoint_transaction_indexes(&mut self) {

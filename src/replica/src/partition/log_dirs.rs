@@ -111,6 +111,12 @@ impl LogDirs {
         self.has_level_3.store(level >= LEVEL_3, Ordering::Release);
     }
 
+    /// Lets the bytes of deleted segments stay so long, for reuse. 0 turns recycling off.
+    #[doc(hidden)]
+    pub fn set_recycling_ms(&self, ms: u64) {
+        self.health.set_recycling_ms(ms);
+    }
+
     /// Whether journals name their segments, and logs keep checksums of their transaction indexes.
     pub fn has_level_3(&self) -> bool {
         self.has_level_3.load(Ordering::Acquire)

@@ -41,6 +41,8 @@ pub struct OwnedPartition {
     pub(super) probation: Option<Probation>,
     /// The replica has had no message since its last check.
     pub(super) is_idle: bool,
+    /// The next check removes bytes of deleted segments.
+    pub(super) has_expired_bytes: bool,
     /// Each partition has at most one AlterPartition request in flight.
     pub(super) isr_requests: mpsc::UnboundedSender<IsrRequest>,
     pub(super) flusher: FlushQueue,
@@ -81,6 +83,7 @@ impl OwnedPartition {
             takeover: None,
             probation: None,
             is_idle: true,
+            has_expired_bytes: false,
             isr_requests,
             flusher,
             shard,

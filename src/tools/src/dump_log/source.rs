@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{ObjectMeta, ObjectStoreExt};
+use strandline_log::segment_file_bytes;
 use strandline_tiering::keys::KeySpace;
 use strandline_tiering::store::{RemoteStore, RemoteStoreConfig};
 use strandline_types::{ObjectKind, SEGMENTS, Secret, TopicId, parse_base64_id};
@@ -30,7 +31,7 @@ impl Source {
 
     pub fn size(&self) -> Result<u64, String> {
         match self {
-            Self::File(path) => Ok(std::fs::metadata(path).map_err(|e| e.to_string())?.len()),
+            Self::File(path) => segment_file_bytes(Path::new(path)).map_err(|e| e.to_string()),
             Self::Object(_, object) => Ok(object.size),
         }
     }
