@@ -42,7 +42,9 @@ impl SegmentFlush {
     }
 
     /// Flushes the segment, and its name if it is new. An error is final, as in [`flush_segments`].
-    pub fn run(self) -> Result<(), LogError> {
+    pub fn run(mut self) -> Result<(), LogError> {
+        // Bytes that were appended while the flush was queued need no second one.
+        self.end = self.segment.bytes();
         flush_one(&self.segment)?;
         self.finish();
         Ok(())

@@ -36,6 +36,8 @@ pub struct Segment {
     pub(crate) transaction_index: TransactionIndex,
     /// Length of the valid part of the log file, with the write buffer.
     bytes: AtomicU64,
+    /// The end of the last append of this process; 0 after a truncation.
+    appended_end_offset: AtomicI64,
     pub(crate) checked: CheckedBytes,
     max_timestamp_ms: AtomicI64,
     /// Last offset of the batch with that timestamp.
@@ -161,6 +163,7 @@ impl Segment {
         Ok(Self {
             base_offset,
             bytes: AtomicU64::new(metadata.len()),
+            appended_end_offset: AtomicI64::new(0),
             checked: CheckedBytes::none_of(metadata.len()),
             log_path,
             log,
@@ -258,6 +261,18 @@ impl Segment {
     /// Makes bytes that were written at the end visible to readers.
     pub(crate) fn publish_bytes(&self, bytes: u64) {
         self.bytes.store(bytes, Ordering::Release);
+    }
+
+    /// Follows [`Segment::publish_bytes`].
+    pub(crate) fn publish_end_offset(&self, end_offset: Offset) {
+        self.appended_end_offset
+            .store(end_offset, Ordering::Release);
+    }
+
+    /// A flush that begins after this call covers the segment's records below the result.
+    #[doc(hidden)]
+    pub fn appended_end_offset(&self) -> Offset {
+        self.appended_end_offset.load(Ordering::Acquire)
     }
 
     pub(crate) fn note_timestamp(&self, timestamp_ms: i64, last_offset: Offset) {
@@ -412,6 +427,7 @@ impl Segment {
             }
             None => self.bytes(),
         };
+        self.publish_end_offset(0);
         // In this order, because a flush may be under way: see `journal`.
         self.bytes.store(cut, Ordering::Release);
         self.durability.truncated(cut);

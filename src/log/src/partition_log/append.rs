@@ -330,6 +330,7 @@ impl PartitionLog {
         active.note_append(now_ms);
         active.publish_bytes(position);
         self.log_end_offset = run.end_offset.expect("a run that is not empty has an end");
+        active.publish_end_offset(self.log_end_offset);
         Ok(())
     }
 }

@@ -45,6 +45,12 @@ enum NotFlushed {
 }
 
 impl FlushRequest {
+    /// Precedes a flush of `segment`, which also covers the appends since the request. The longer
+    /// a queue is, the fewer flushes its appends then need.
+    fn extend(flush: &mut Flush, segment: &Segment) {
+        flush.end_offset = flush.end_offset.max(segment.appended_end_offset());
+    }
+
     fn report(self, result: Result<(), NotFlushed>) {
         let result = match result {
             Ok(()) => FlushResult::Durable,
@@ -114,7 +120,10 @@ impl Flusher {
         };
         let pool = ThreadPool::start("flush", PoolSize::fixed(THREADS), {
             let disk = disk.clone();
-            move |(request, flushes): PoolJob| {
+            move |(mut request, flushes): PoolJob| {
+                for flush in &flushes {
+                    FlushRequest::extend(&mut request.flush, flush.segment());
+                }
                 request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
             }
         })?;
@@ -207,7 +216,7 @@ fn run(
 ) {
     let mut group = ExpectedGroup::default();
     let mut segments = Vec::new();
-    while let Some(batch) = requests.take(group, IDLE) {
+    while let Some(mut batch) = requests.take(group, IDLE) {
         if batch.is_empty() {
             // `Health` has the error.
             let _ = disk.write(|| journal.write_buffers());
@@ -216,7 +225,12 @@ fn run(
         if has_level_3.load(Ordering::Acquire) {
             journal.buffer_appends();
         }
-        segments.extend(batch.iter().flat_map(|r| r.segments.iter().cloned()));
+        for request in &mut batch {
+            for segment in &request.segments {
+                FlushRequest::extend(&mut request.flush, segment);
+                segments.push(segment.clone());
+            }
+        }
         let began = Instant::now();
         let committed = disk.flush(|| journal.commit(&segments));
         group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());

@@ -47,7 +47,8 @@ pub enum RequiredAcks {
     All,
 }
 
-/// A request to make the log durable up to `end_offset`.
+/// A request to make the log durable up to `end_offset`. A flush that also covers later appends
+/// raises that offset in its report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flush {
     pub end_offset: Offset,

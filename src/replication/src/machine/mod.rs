@@ -331,7 +331,11 @@ impl<W> ReplicaMachine<W> {
     }
 
     fn flushed(&mut self, flush: Flush, result: FlushResult, mut log: LogState, now: MonotonicMs) {
-        if self.flush.take_if(|own| *own == flush).is_none() {
+        if self
+            .flush
+            .take_if(|own| own.number == flush.number)
+            .is_none()
+        {
             return;
         }
         if result == FlushResult::Failed {
