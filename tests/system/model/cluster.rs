@@ -92,6 +92,10 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
         &["false", "true"],
     ),
     ("strandline.log.dir.eviction.percent", &["0", "80", "80"]),
+    (
+        "strandline.log.dir.recycling.ms",
+        &["3000", "3600000", "3600000"],
+    ),
     ("strandline.remote.cache.memory.bytes", &["0", "268435456"]),
     ("strandline.relay.timeout.ms", &["100", "1000"]),
     ("strandline.relay.memory.bytes", &["1048576", "134217728"]),

@@ -67,6 +67,8 @@ pub struct TopicProfile {
     pub uses_delete_records: bool,
     pub disables_tiering: bool,
     pub changes_policy: bool,
+    /// Fills segments quickly and deletes them at once, so that their files are recycled.
+    pub is_stream: bool,
     pub max_value_bytes: usize,
     /// Keys that are written again and again. Other keys are written once.
     pub hot_keys: u32,
@@ -74,8 +76,12 @@ pub struct TopicProfile {
 
 impl TopicProfile {
     pub fn random(rng: &mut StdRng) -> Self {
+        if rng.random_bool(0.25) {
+            return Self::stream();
+        }
         let disables_tiering = rng.random_bool(0.5);
         Self {
+            is_stream: false,
             uses_retention: rng.random_bool(0.3),
             uses_local_retention: !disables_tiering || rng.random(),
             uses_delete_records: rng.random_bool(0.3),
@@ -83,6 +89,19 @@ impl TopicProfile {
             changes_policy: rng.random_bool(0.4),
             max_value_bytes: pick(rng, &[40, 40, 2_000, 2_000, 90_000]),
             hot_keys: pick(rng, &[3, 20, 200]),
+        }
+    }
+
+    fn stream() -> Self {
+        Self {
+            is_stream: true,
+            uses_retention: false,
+            uses_local_retention: true,
+            uses_delete_records: false,
+            disables_tiering: false,
+            changes_policy: false,
+            max_value_bytes: 300_000,
+            hot_keys: 20,
         }
     }
 
@@ -143,6 +162,16 @@ const CHANGES: &[Change] = &[
     |settings, profile, rng| {
         let codec = pick(rng, profile.codecs());
         settings.codec = pick(rng, &["producer", "producer", "uncompressed", codec, codec]);
+    },
+    |settings, profile, _| {
+        if profile.is_stream {
+            settings.policy = CleanupPolicy::Delete;
+            settings.tiered = true;
+            settings.read_only_tier = false;
+            settings.inherits_local_retention = false;
+            settings.local_retention.bytes = Some(1);
+            settings.segment_ms = DAY_MS;
+        }
     },
 ];
 

@@ -1,4 +1,4 @@
-//! Reuses the files of deleted segments for new ones (ADR 91).
+//! Reuses the files of deleted segments for new ones (ADR 90).
 //!
 //! The flush of a growing file also commits the file system's metadata. A flush over blocks that
 //! were written before does not. So a busy partition keeps the files of its deleted segments as

@@ -99,6 +99,9 @@ impl Worker<'_> {
         for (node, switch) in nodes.iter().zip(switches) {
             cluster.disk(*node)?.restore_power(switch)?;
         }
+        if nodes.iter().any(|node| self.has_recycled_segment(*node)) {
+            self.run.count("(cuts that met a recycled segment)");
+        }
         self.run.cuts.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -106,15 +109,23 @@ impl Worker<'_> {
     /// The name of the newest segment of each topic on a node.
     fn active_segments(&self, node: NodeId) -> Vec<Option<OsString>> {
         let newest = |topic: TopicId| {
-            let log_dirs = self.run.cluster.log_dirs(node).into_iter();
-            let listings = log_dirs.flat_map(|dir| {
-                fs::read_dir(dir.join(format!("{}-{}", name_of(topic), partition_of(topic))))
-            });
-            let names = listings.flatten().flatten().map(|entry| entry.file_name());
-            names
+            self.file_names(node, topic)
                 .filter(|name| name.as_encoded_bytes().ends_with(b".log"))
                 .max()
         };
         self.run.logs().map(newest).collect()
+    }
+
+    fn has_recycled_segment(&self, node: NodeId) -> bool {
+        let mut names = self.run.logs().flat_map(|log| self.file_names(node, log));
+        names.any(|name| name.as_encoded_bytes().ends_with(b".recycled"))
+    }
+
+    fn file_names(&self, node: NodeId, topic: TopicId) -> impl Iterator<Item = OsString> {
+        let log_dirs = self.run.cluster.log_dirs(node).into_iter();
+        let listings = log_dirs.flat_map(move |dir| {
+            fs::read_dir(dir.join(format!("{}-{}", name_of(topic), partition_of(topic))))
+        });
+        listings.flatten().flatten().map(|entry| entry.file_name())
     }
 }
