@@ -139,7 +139,7 @@ impl DiskSpace {
 
     /// Whether the files of deleted segments may keep their space.
     #[doc(hidden)]
-    pub fn has_room_to_recycle(&self) -> bool {
+    pub fn has_space_to_recycle(&self) -> bool {
         let margin = self.total_bytes() / RECYCLING_SHARE;
         self.available_bytes() > self.reserve.load(Ordering::Acquire).saturating_add(margin)
     }

@@ -41,6 +41,10 @@ macro_rules! expectations {
             assert!(open_direct_for_writes(&directory.path().join("missing")).is_err());
             assert!(open_file_descriptors().unwrap() >= 3);
             let is_linux = stringify!($path) == "linux";
+            // The tests of recycled segments show its effect. Not every file system supports it.
+            let writable = File::options().write(true).open(path.with_extension("old"));
+            assert!(detach_pages(&writable.unwrap()).is_err() || is_linux);
+            assert_eq!(fs::read(path.with_extension("old")).unwrap(), b"0123456789");
             if is_linux {
                 assert!(is_in_memory(tempfile::tempfile_in("/dev/shm").unwrap()));
                 assert!(!is_in_memory(File::open("/proc/self/stat").unwrap()));

@@ -337,7 +337,7 @@ impl PartitionLog {
 
 /// Readies the files of the active segment for so many more bytes.
 fn prepare(active: &Segment, bytes: u64) -> std::io::Result<()> {
-    if !active.recycled.has_room_for(active.bytes() + bytes) {
+    if !active.recycled.has_space_for(active.bytes() + bytes) {
         active.trim()?;
     }
     if active.bytes() == 0 {

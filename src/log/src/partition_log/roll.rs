@@ -27,7 +27,7 @@ impl PartitionLog {
             pending += header.size() as u64;
             end += i64::from(header.last_offset_delta) + 1;
             let active = self.active();
-            rolls || !active.recycled.has_room_for(active.bytes() + pending)
+            rolls || !active.recycled.has_space_for(active.bytes() + pending)
         })
     }
 

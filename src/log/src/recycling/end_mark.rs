@@ -64,16 +64,17 @@ impl EndMark {
 
     fn decode(slot: &[u8], salt: Uuid) -> Option<Self> {
         let (mut fields, crc) = slot.get(..MARK_BYTES)?.split_last_chunk()?;
-        if crc32c(fields) != u32::from_be_bytes(*crc) || fields.get_u128() != salt.as_u128() {
-            return None;
-        }
-        let mut prefix = || Prefix {
-            bytes: fields.get_u64(),
-            crc: fields.get_u32(),
+        let is_valid = crc32c(fields) == u32::from_be_bytes(*crc)
+            && fields.try_get_u128().ok()? == salt.as_u128();
+        let mut prefix = || {
+            Some(Prefix {
+                bytes: fields.try_get_u64().ok()?,
+                crc: fields.try_get_u32().ok()?,
+            })
         };
-        Some(Self {
-            durable: prefix(),
-            written: prefix(),
+        is_valid.then_some(Self {
+            durable: prefix()?,
+            written: prefix()?,
         })
     }
 }

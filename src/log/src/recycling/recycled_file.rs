@@ -58,7 +58,7 @@ impl RecycledFile {
     }
 
     /// Whether the segment may reach this size without a trim.
-    pub fn has_room_for(&self, bytes: u64) -> bool {
+    pub fn has_space_for(&self, bytes: u64) -> bool {
         self.capacity().is_none_or(|capacity| bytes <= capacity)
     }
 

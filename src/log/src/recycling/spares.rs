@@ -215,10 +215,10 @@ impl Spares {
                     ErrorKind::Unsupported | ErrorKind::InvalidInput
                 );
                 if spare.remove().is_err() {
-                    // The file has lost its length or its place, and waits for its expiry.
+                    // The next review tries again, and reports the error.
                     self.is_unsupported = true;
                     self.max_age = None;
-                    self.files.insert(index, spare);
+                    self.files.push_front(spare);
                 }
                 None
             }

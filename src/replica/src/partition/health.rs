@@ -186,8 +186,8 @@ impl Health {
     /// How long the bytes of deleted segments may stay in a directory. `None`: not at all.
     pub(super) fn recycling_age(&self, index: usize) -> Option<Duration> {
         let ms = self.recycling_ms.load(Ordering::Relaxed);
-        let has_room = self.directories.get(index)?.space.has_room_to_recycle();
-        (ms > 0 && has_room).then(|| Duration::from_millis(ms))
+        let has_space = self.directories.get(index)?.space.has_space_to_recycle();
+        (ms > 0 && has_space).then(|| Duration::from_millis(ms))
     }
 
     pub(crate) fn has_space_to_clean(&self, index: usize) -> bool {
