@@ -19,7 +19,7 @@ use crate::first_segment::is_marker;
 use crate::log_dir::LogDir;
 use crate::log_start::LOG_START;
 use crate::producer_state::EXPIRED_MARKER;
-use crate::recycling::is_recycling_marker;
+use crate::recycling::{is_recycling_marker, remove_old_bytes};
 use crate::relocation::REPLACES_ANOTHER;
 use crate::segment::EXTENSIONS;
 use crate::transaction_checksums::CHECKPOINT;
@@ -172,6 +172,9 @@ impl LogDir {
     pub fn quarantine(path: &Path, now_ms: TimestampMs) -> io::Result<PathBuf> {
         let renamed = with_suffix(path, &format!(".{now_ms}{STRAY_SUFFIX}"));
         strandline_platform::rename(path, &renamed)?;
+        if let Err(error) = remove_old_bytes(&renamed) {
+            tracing::warn!(%error, "a directory that is set aside keeps the bytes of deleted segments");
+        }
         Ok(renamed)
     }
 

@@ -27,7 +27,7 @@ use crate::index_check;
 use crate::log_start::log_start_at_open;
 use crate::partition_directory::is_own;
 use crate::producer_state::{EXPIRED_MARKER, ProducerState, load_snapshot};
-use crate::recycling::trim_after_crash;
+use crate::recycling::remove_old_bytes;
 use crate::segment::{EXTENSIONS, Segment, file_name};
 use crate::tail::TailCheck;
 use crate::transaction_checksums::TransactionChecksums;
@@ -84,7 +84,7 @@ pub(crate) enum Lineage {
 
 pub(crate) fn recover(input: RecoveryInput<'_>) -> Result<Recovered, LogError> {
     let directory = input.directory;
-    trim_after_crash(directory)?;
+    remove_old_bytes(directory)?;
     finish_exchange(directory, &mut || ())?;
     let mut bases = segment_bases(directory)?;
     if bases.is_empty() {

@@ -202,7 +202,8 @@ pub(crate) fn forget_segment(segment: &Segment) -> Result<(), LogError> {
 
 /// Whether a journal has ranges of `segment` that its own file may lack.
 pub(crate) fn is_journaled(segment: &Segment) -> bool {
-    JournalRanges::of(segment).exist()
+    let journal = segment.durability.journal().map(FlushJournal);
+    journal.is_some_and(|journal| journal.0.lock().has_ranges(segment.file_id()))
 }
 
 /// The ranges that a journal may have of a file, also after its segment is gone.
@@ -220,10 +221,12 @@ impl JournalRanges {
         }
     }
 
-    /// Waits for a commit that is in flight.
-    pub fn exist(&self) -> bool {
-        let journal = self.durability.journal();
-        journal.is_some_and(|journal| journal.lock().has_ranges(self.file))
+    /// Waits for an ordinary commit, but not for a journal that flushes the whole file system.
+    pub fn may_exist(&self) -> bool {
+        self.durability.journal().is_some_and(|journal| {
+            let journal = journal.try_lock_for(Duration::from_millis(20));
+            journal.is_none_or(|journal| journal.has_ranges(self.file))
+        })
     }
 }
 

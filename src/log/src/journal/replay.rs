@@ -24,10 +24,13 @@ use strandline_types::Offset;
 use super::contents::{Contents, Range};
 use super::loss::affected_partitions;
 use super::name::partition_name;
-use super::segment_file::{SegmentFile, current_bytes, read_up_to, segment_files};
+use super::segment_file::{
+    SegmentFile, current_bytes, partition_directories, read_up_to, segment_files,
+};
 use super::{copied, remove};
 use crate::file_systems::FileSystem;
 use crate::page_cache::redirty;
+use crate::recycling::remove_old_bytes;
 use crate::suspect_replicas::{add_suspects, keep_journal};
 
 /// A log line names at most so many partitions.
@@ -39,6 +42,10 @@ pub(crate) fn replay(directory: &Path) -> io::Result<u64> {
     let Some(journal) = Contents::read(directory)? else {
         return Ok(0);
     };
+    // The old batches in a recycled file would look like later ones, and stop the replay.
+    for partition in partition_directories(directory)? {
+        remove_old_bytes(&partition).map_err(io::Error::other)?;
+    }
     let files = segment_files(directory)?;
     let copies = copied::find_segments(directory, &journal, &files)?;
     if let Some((file, position)) = journal.corruption() {

@@ -10,7 +10,6 @@ use strandline_wire::batch::{BATCH_HEADER_BYTES, BatchHeader, split_batches, ver
 
 use crate::durability::FileId;
 use crate::partition_directory::is_of_partition;
-use crate::recycling::trim_after_crash;
 
 #[derive(Debug)]
 pub(super) struct SegmentFile {
@@ -24,20 +23,26 @@ pub(super) struct SegmentFile {
 }
 
 /// The segments in all directories of partitions, also in those that were renamed. Other directories, such as
-/// `lost+found`, need not be readable. Trims recycled files, whose old batches would stop a replay.
+/// `lost+found`, need not be readable.
 pub(super) fn segment_files(directory: &Path) -> io::Result<Vec<SegmentFile>> {
     let mut all = Vec::new();
+    for path in partition_directories(directory)? {
+        let with_path = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+        all.extend(segments_in(&path).map_err(with_path)?);
+    }
+    Ok(all)
+}
+
+pub(super) fn partition_directories(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str());
         if name.is_some_and(is_of_partition) && path.is_dir() {
-            let with_path =
-                |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
-            trim_after_crash(&path).map_err(io::Error::other)?;
-            all.extend(segments_in(&path).map_err(with_path)?);
+            paths.push(path);
         }
     }
-    Ok(all)
+    Ok(paths)
 }
 
 fn segments_in(partition: &Path) -> io::Result<Vec<SegmentFile>> {

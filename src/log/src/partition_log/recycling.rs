@@ -37,6 +37,13 @@ impl PartitionLog {
         self.spares.bytes() > 0 || self.active().recycled.is_recycled()
     }
 
+    /// Leaves only Kafka's files in a log that is being closed.
+    #[doc(hidden)]
+    pub fn end_recycling(&mut self) -> Result<(), LogError> {
+        self.spares.end();
+        self.stop_recycling()
+    }
+
     /// Leaves only Kafka's files, and recycles none before the next review.
     pub(super) fn stop_recycling(&mut self) -> Result<(), LogError> {
         let now = Instant::now();

@@ -11,8 +11,10 @@ use strandline_types::Offset;
 use uuid::Uuid;
 
 use super::end_mark::find_tail;
+use super::spares::SPARE;
 use crate::error::LogError;
 use crate::page_cache::redirty;
+use crate::partition_directory::is_own;
 use crate::segment::file_name;
 
 const EXTENSION: &str = "recycled";
@@ -81,11 +83,18 @@ pub(crate) fn is_recycling_marker(path: &Path) -> bool {
     Marker::parse(path).is_some()
 }
 
-/// Trims the recycled files that an earlier process has left in a partition's directory.
-pub(crate) fn trim_after_crash(directory: &Path) -> Result<(), LogError> {
-    for marker in Marker::all_in(directory).map_err(LogError::io(directory))? {
-        marker.trim().map_err(LogError::io(&marker.log_path))?;
-        marker.remove();
+/// Trims the recycled files in a partition's directory, and removes its spares. The caller has the
+/// lock of the log directory, and the partition's log is not open.
+pub(crate) fn remove_old_bytes(directory: &Path) -> Result<(), LogError> {
+    for entry in fs::read_dir(directory).map_err(LogError::io(directory))? {
+        let entry = entry.map_err(LogError::io(directory))?;
+        let path = entry.path();
+        if let Some(marker) = Marker::parse(&path) {
+            marker.trim().map_err(LogError::io(&marker.log_path))?;
+            marker.remove();
+        } else if path.to_string_lossy().ends_with(SPARE) && is_own(&entry) {
+            fs::remove_file(&path).map_err(LogError::io(&path))?;
+        }
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ mod spares;
 mod tests;
 
 pub use marker::segment_file_bytes;
-pub(crate) use marker::{is_recycling_marker, trim_after_crash};
+pub(crate) use marker::{is_recycling_marker, remove_old_bytes};
 pub(crate) use recycled_file::RecycledFile;
 pub(crate) use spares::Spares;
 

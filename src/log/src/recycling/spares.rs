@@ -25,6 +25,8 @@ use crate::freeing::free;
 use crate::journal::JournalRanges;
 use crate::segment::{Segment, file_name};
 
+/// The extension of a spare. Kafka gives it to the file of a deleted segment too.
+pub(super) const SPARE: &str = "log.deleted";
 /// A reuse costs four flushes, which a smaller file does not earn back.
 const MIN_BYTES: u64 = 256 << 10;
 const MAX_SPARES: usize = 64;
@@ -99,8 +101,8 @@ pub(crate) struct Spares {
     /// Segments up to this base offset get new files. A copy of the log directory tells two files
     /// that had the same name apart by their times of creation.
     fresh_until: Offset,
-    /// A reuse has failed for a reason that will not pass.
-    is_unsupported: bool,
+    /// The log is being closed, or a reuse has failed for a reason that will not pass.
+    has_ended: bool,
 }
 
 impl Spares {
@@ -113,7 +115,7 @@ impl Spares {
             fill_time: Duration::MAX,
             seen_end: (0, now),
             fresh_until: 0,
-            is_unsupported: false,
+            has_ended: false,
         }
     }
 
@@ -126,7 +128,7 @@ impl Spares {
             self.seen_end = (log_end_offset, now);
         }
         let is_busy = now.saturating_duration_since(self.seen_end.1) < MAX_IDLE;
-        self.max_age = max_age.filter(|_| is_busy && !self.is_unsupported);
+        self.max_age = max_age.filter(|_| is_busy && !self.has_ended);
     }
 
     fn is_expired(&self, deleted_at: Instant, now: Instant) -> bool {
@@ -154,6 +156,11 @@ impl Spares {
         Ok(())
     }
 
+    /// No later review allows recycling.
+    pub fn end(&mut self) {
+        self.has_ended = true;
+    }
+
     /// Precedes the truncation of a log that ends at `log_end_offset`.
     pub fn note_truncation(&mut self, log_end_offset: Offset) {
         self.fresh_until = self.fresh_until.max(log_end_offset);
@@ -173,7 +180,7 @@ impl Spares {
             && is_on_own_disk(segment);
         if is_kept {
             segment.remove_offset_index()?;
-            let path = file_name(segment.directory(), segment.base_offset, "log.deleted");
+            let path = file_name(segment.directory(), segment.base_offset, SPARE);
             if rename(&segment.log_path, &path).is_ok() {
                 self.files.push_back(Spare {
                     path,
@@ -197,7 +204,7 @@ impl Spares {
         self.fill_time = now.saturating_duration_since(self.rolled_at);
         self.rolled_at = now;
         let is_free = |spare: &Spare| {
-            !self.is_expired(spare.deleted_at, now) && !spare.is_read() && !spare.ranges.exist()
+            !self.is_expired(spare.deleted_at, now) && !spare.is_read() && !spare.ranges.may_exist()
         };
         let index = self.files.iter().position(is_free);
         let index = index.filter(|_| base_offset > self.fresh_until)?;
@@ -210,13 +217,13 @@ impl Spares {
             // If the disk is at fault, the new file reports that.
             Err(error) => {
                 tracing::debug!(path = %spare.path.display(), %error, "a file is not recycled");
-                self.is_unsupported |= matches!(
+                self.has_ended |= matches!(
                     error.kind(),
                     ErrorKind::Unsupported | ErrorKind::InvalidInput
                 );
                 if spare.remove().is_err() {
                     // The next review tries again, and reports the error.
-                    self.is_unsupported = true;
+                    self.has_ended = true;
                     self.max_age = None;
                     self.files.push_front(spare);
                 }

@@ -406,3 +406,28 @@ fn a_name_that_a_truncation_has_freed_gets_a_new_file() {
     replica.produce(6, 2);
     assert!(replica.roll());
 }
+
+#[test]
+fn a_second_process_changes_nothing_before_it_finds_the_directory_locked() {
+    let mut replica = Replica::recycled();
+    append(&mut replica.log, batch(2)).unwrap();
+    replica.commit();
+    let path = replica.active().log_path.clone();
+    let bytes = fs::read(&path).unwrap();
+    let other = replica.parent.path().join("other");
+    crate::check_moved_partitions(&[replica.dir.path.clone(), other]).unwrap();
+    LogDir::open(&replica.dir.path, 1, None, 0).unwrap_err();
+    assert!(fs::read(path).unwrap() == bytes);
+}
+
+#[test]
+fn a_directory_that_is_set_aside_keeps_its_records_and_no_old_bytes() {
+    let mut replica = Replica::recycled();
+    replica.produce(3, 2);
+    replica.delete_first();
+    let active = replica.active();
+    let records = contents(&active);
+    let stray = LogDir::quarantine(replica.log.directory(), 0).unwrap();
+    assert!(has_only_kafkas_files(&stray));
+    assert!(fs::read(stray.join(active.log_path.file_name().unwrap())).unwrap() == records);
+}

@@ -41,7 +41,11 @@ impl PartitionManager {
                 if has_level_3 {
                     owned.checkpoint_transaction_indexes();
                 }
-                owned.change_log(|log| log.prepare_to_close().map(|()| log.to_flush()))
+                owned.change_log(|log| {
+                    log.end_recycling()?;
+                    log.prepare_to_close()?;
+                    Ok(log.to_flush())
+                })
             });
             match prepared.await {
                 Ok(Ok((segments, end_offset))) => Ok(Closing {

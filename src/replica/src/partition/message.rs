@@ -192,6 +192,8 @@ impl OwnedPartition {
                 self.handle.set_offline();
                 // A flush that needs a missing file reports that itself.
                 let _ = self.log.keep_open();
+                // The directory may be set aside for a week. An error is logged when that happens.
+                let _ = self.log.end_recycling();
                 let directory = self.log.directory().to_path_buf();
                 drop(self);
                 let _ = reply.send(directory);
