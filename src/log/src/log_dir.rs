@@ -78,7 +78,8 @@ pub struct DiskSpace {
 /// A directory that was full has room again when this much is free above its reserve, or a share of a small disk.
 const ROOM_AGAIN_BYTES: u64 = 64 << 20;
 const ROOM_AGAIN_SHARE: u64 = 32;
-/// Files are recycled only while this share of the disk is free above its reserve.
+/// Files are recycled only while this much is free above the reserve, or a share of a small disk.
+const RECYCLING_FREE_BYTES: u64 = 8 << 30;
 const RECYCLING_SHARE: u64 = 10;
 
 impl DiskSpace {
@@ -140,7 +141,7 @@ impl DiskSpace {
     /// Whether the files of deleted segments may keep their space.
     #[doc(hidden)]
     pub fn has_space_to_recycle(&self) -> bool {
-        let margin = self.total_bytes() / RECYCLING_SHARE;
+        let margin = RECYCLING_FREE_BYTES.min(self.total_bytes() / RECYCLING_SHARE);
         self.available_bytes() > self.reserve.load(Ordering::Acquire).saturating_add(margin)
     }
 
