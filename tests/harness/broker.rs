@@ -81,7 +81,7 @@ impl TestBroker {
         Self::prepare_in(TempDir::new().expect("a directory"), properties)
     }
 
-    async fn start_in(directory: TempDir, properties: &[(&str, &str)]) -> Self {
+    pub async fn start_in(directory: TempDir, properties: &[(&str, &str)]) -> Self {
         let mut broker = Self::prepare_in(directory, properties);
         broker.resume().await;
         broker

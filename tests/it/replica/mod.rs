@@ -14,6 +14,8 @@ mod minimum_isr;
 pub(crate) mod missing_files;
 pub(crate) mod producers;
 pub(crate) mod recovery;
+#[cfg(target_os = "linux")]
+mod recycling;
 mod removed_segments;
 pub(crate) mod replica_life_cycle;
 mod restored_backups;

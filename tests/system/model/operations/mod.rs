@@ -122,6 +122,7 @@ macro_rules! operation {
 pub const OPERATIONS: &[Operation] = &[
     operation!(Producer, 8, produce_plain),
     operation!(Producer, 8, produce_idempotent),
+    operation!(Producer, 1, fill_segment),
     operation!(Producer, 2, repeat_last_batch),
     operation!(Producer, 3, reconnect),
     operation!(Producer, 2, commit_offset),
@@ -165,6 +166,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Faults, 12, cut_power, cuts_power),
     operation!(Faults, 12, cut_power_of_all, cuts_power),
     operation!(Faults, 16, cut_power_during_roll, cuts_power),
+    operation!(Faults, 16, cut_power_in_recycled_segment, cuts_power),
     operation!(Faults, 16, fail_during_recovery, cuts_power),
     operation!(Operator, 3, clone_topic),
     operation!(Operator, 1, scrub),
@@ -268,6 +270,12 @@ impl<'a> Worker<'a> {
     fn detail(&self, text: impl AsRef<str>) {
         let line = format!("{}: {}", self.name, text.as_ref());
         self.run.history.detail(line);
+    }
+
+    fn any_stream(&mut self) -> Option<TopicId> {
+        let is_stream = |log: &TopicId| self.run.topic(*log).profile.is_stream;
+        let streams: Vec<_> = self.run.logs().filter(is_stream).collect();
+        streams.choose(&mut self.rng).copied()
     }
 
     fn any_topic(&mut self) -> TopicId {

@@ -17,6 +17,8 @@ use crate::random::pick;
 
 /// A cut that waits for a roll happens after this time at the latest.
 const ROLL_PATIENCE: Duration = Duration::from_millis(1_500);
+/// About a dozen segments.
+const MAX_STREAM_BATCHES: usize = 60;
 const ROLL_POLL: Duration = Duration::from_micros(500);
 
 impl Worker<'_> {
@@ -46,6 +48,22 @@ impl Worker<'_> {
                 break;
             }
             std::thread::sleep(ROLL_POLL);
+        }
+        self.cut(&nodes, switches)?;
+        self.restart(&nodes)
+    }
+
+    /// Writes to a stream until a node has a recycled segment, and cuts the power.
+    pub(super) fn cut_power_in_recycled_segment(&mut self) -> Result<()> {
+        let nodes = self.one_or_all_nodes();
+        let switches = self.switches(&nodes)?;
+        if let Some(stream) = self.any_stream() {
+            for _ in 0..MAX_STREAM_BATCHES {
+                self.produce_in_session(stream)?;
+                if nodes.iter().any(|node| self.has_recycled_segment(*node)) {
+                    break;
+                }
+            }
         }
         self.cut(&nodes, switches)?;
         self.restart(&nodes)

@@ -34,11 +34,23 @@ impl Worker<'_> {
     }
 
     pub(super) fn produce_idempotent(&mut self) -> Result<()> {
+        let topic = self.any_topic();
+        self.produce_in_session(topic)
+    }
+
+    /// Writes about a segment's worth of batches to a stream, so that its files are recycled.
+    pub(super) fn fill_segment(&mut self) -> Result<()> {
+        match self.any_stream() {
+            Some(topic) => (0..5).try_for_each(|_| self.produce_in_session(topic)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn produce_in_session(&mut self, topic: TopicId) -> Result<()> {
         let mut session = match self.session.take() {
             Some(session) => session,
             None => self.client.init_producer(None, Protocol::V2, 0)?,
         };
-        let topic = self.any_topic();
         self.last_idempotent_batch = Some(self.produce_next(topic, &mut session, None)?);
         self.session = Some(session);
         Ok(())
