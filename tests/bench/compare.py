@@ -245,7 +245,7 @@ def three(report, megabytes):
         found = contest.measure("three nodes", franz("-megabytes", megabytes), limit=lambda: {RATE: machine_limit("disk")[RATE] / 3})
         # Either target for the throughput is enough.
         beats_kafka = statistics.median(ratios(found, OURS, KAFKA, RATE)) >= 1.3
-        contest.rows("franz-go", found, {RATE: ("≥", 1.3) if beats_kafka else None, CPU: ("≤", 0.6)})
+        contest.rows("franz-go", found, {RATE: ("≥", 1.3) if beats_kafka else None, CPU: ("≤", 0.4)})
         contest.against_limit("a third of the synchronous writes without a broker: MB/s", found, RATE, None if beats_kafka else ("≥", 0.9))
         found = contest.measure("three nodes, paced", paced(1000), stable=STEADY)
         contest.rows("1 000 records/s", found, {"p50 ms": None, "p99 ms": None, "cores": ("≤", 0.25)})
