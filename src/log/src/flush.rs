@@ -41,6 +41,13 @@ impl SegmentFlush {
         is_large.then_some(flush)
     }
 
+    /// As [`SegmentFlush::of_large_append`], for an append of any size.
+    #[doc(hidden)]
+    pub fn of_append(segment: &Arc<Segment>) -> Option<Self> {
+        let flush = Self::begin(segment);
+        flush.appended().map(|_| flush)
+    }
+
     /// Flushes the segment, and its name if it is new. An error is final, as in [`flush_segments`].
     pub fn run(mut self) -> Result<(), LogError> {
         // Bytes that were appended while the flush was queued need no second one.
@@ -134,6 +141,13 @@ pub fn flush_logs(logs: &[Arc<LogView>]) -> Result<(), LogError> {
 }
 
 impl Segment {
+    /// The bytes since the last flush. `None` before the first flush and after a truncation.
+    #[doc(hidden)]
+    pub fn unflushed_bytes(&self) -> Option<u64> {
+        let flushed = self.durability.now().end?;
+        Some(self.bytes().saturating_sub(flushed))
+    }
+
     /// Flushes the segment's records.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.write_buffer_for_flush()?;

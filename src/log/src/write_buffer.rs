@@ -148,6 +148,10 @@ impl WriteBuffer {
         self.directory.get_or_init(|| Arc::downgrade(directory));
     }
 
+    pub fn is_enabled(&self) -> bool {
+        self.directory.get().is_some()
+    }
+
     /// Whether the file has all bytes of the segment below `end`.
     pub fn is_written(&self, end: u64) -> bool {
         let unwritten = self.unwritten.lock();

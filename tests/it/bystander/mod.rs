@@ -8,6 +8,7 @@ mod coordinators;
 mod failing_store;
 mod fetch_sessions;
 mod full_pools;
+pub(crate) mod gathered_flushes;
 #[cfg(target_os = "linux")]
 mod hung_disks;
 #[cfg(target_os = "linux")]

@@ -156,11 +156,12 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon` and the modules of `remote` change their settings at run time.
+    // `cluster::cordon`, `replica::recycling` and the modules of `remote` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
         crate::coordinators::dead_letters::BROKER_SETTINGS.into(),
+        crate::bystander::gathered_flushes::SETTINGS.into(),
         vec![
             UNCLEAN,
             crate::replica::roll_jitter::JITTER,
@@ -170,6 +171,7 @@ async fn a_setting_without_a_row_is_reported() {
             ("remote.list.offsets.request.timeout.ms", "100"),
             ("strandline.log.dir.eviction.during.outage", "true"),
             ("strandline.log.dir.eviction.percent", "0"),
+            ("strandline.log.dir.recycling.ms", "500"),
             ("strandline.remote.cache.retention.ms", "3000"),
             ("strandline.remote.scrub.budget.percent", "50"),
             ("strandline.relay.interval.ms", "10"),

@@ -96,6 +96,10 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
         "strandline.log.dir.recycling.ms",
         &["3000", "3600000", "3600000"],
     ),
+    (
+        "strandline.log.dir.gathering.min.bytes.per.second",
+        &["0", "0", "33554432"],
+    ),
     ("strandline.remote.cache.memory.bytes", &["0", "268435456"]),
     ("strandline.relay.timeout.ms", &["100", "1000"]),
     ("strandline.relay.memory.bytes", &["1048576", "134217728"]),

@@ -92,6 +92,10 @@ impl MetadataPublisher {
         let recycling_ms = config.number_of(keys::STRANDLINE_LOG_DIR_RECYCLING_MS) as u64;
         let recycling_ms = if level >= LEVEL_5 { recycling_ms } else { 0 };
         partitions.log_dirs.set_recycling_ms(recycling_ms);
+        partitions.log_dirs.set_gathering(
+            config.number_of(keys::STRANDLINE_LOG_DIR_GATHERING_MS) as u64,
+            config.number_of(keys::STRANDLINE_LOG_DIR_GATHERING_MIN_BYTES_PER_SECOND) as u64,
+        );
         let is_first = partitions.applied_index() == 0;
         let table = partitions.table();
         partitions

@@ -106,6 +106,21 @@ impl FlushJournal {
         journal.buffers_appends = true;
     }
 
+    /// Extends [`FlushJournal::buffer_appends`] to segments that bypass the journal for now.
+    #[doc(hidden)]
+    pub fn buffer_appends_to(&self, segments: &[Arc<Segment>]) {
+        for segment in segments.iter().filter(|s| !s.buffer.is_enabled()) {
+            let journal = self.0.lock();
+            // A later commit may take the buffered bytes, and must be able to name them.
+            if journal.buffers_appends
+                && journal.file_system.has(segment.device())
+                && SegmentName::of(segment, journal.lock).is_some()
+            {
+                segment.buffer.enable(&journal.buffers);
+            }
+        }
+    }
+
     /// Writes all buffered appends into their segments, without a flush.
     pub fn write_buffers(&self) -> Result<(), LogError> {
         let buffers = self.0.lock().buffers.clone();

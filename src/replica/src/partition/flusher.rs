@@ -1,12 +1,13 @@
 //! Makes the appends of a log directory durable (ADR 46).
 //!
 //! One thread commits small appends to the flush journal: all requests in the [`CommitQueue`] share
-//! a commit. A large append goes to a [`ThreadPool`], which flushes its segment. A partition has at
-//! most one request in either, so its results arrive in order.
+//! a commit. A large append goes to a [`ThreadPool`], which flushes its segment. Under load,
+//! [`Gathering`] makes large appends of smaller ones. A partition has at most one request in all
+//! three, so its results arrive in order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -14,8 +15,10 @@ use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_replication::machine::{Flush, FlushResult};
 use strandline_types::sync::Mutex;
+use strandline_types::{TopicId, is_internal_topic};
 
 use super::commit_queue::{CommitQueue, ExpectedGroup};
+use super::gathering::{Gathering, GatheringLimits, Unflushed};
 use super::handle::Partition;
 use super::health::Health;
 use super::message::Message;
@@ -23,11 +26,26 @@ use super::thread_pool::{PoolSize, ThreadPool};
 
 /// After this time without a commit, the write buffers are written into their segments.
 const IDLE: Duration = Duration::from_millis(250);
+/// The time between two looks at the requests that wait for further appends.
+const POLL: Duration = Duration::from_millis(1);
 /// The pause before a postponed flush is requested again.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Flushes of segments in flight. More of them gained nothing on the disks that were measured.
-const THREADS: usize = 12;
+/// Flushes of segments in flight. The gathered flushes of a request's partitions are due together.
+const THREADS: PoolSize = PoolSize {
+    initial: 12,
+    max: 48,
+    max_per_topic: 48,
+};
+
+/// The state that the flushers of all log directories share with the broker.
+#[derive(Debug, Default)]
+pub(super) struct SharedState {
+    pub has_level_3: AtomicBool,
+    pub gathering: Mutex<GatheringLimits>,
+    /// The flushes that have waited for further appends.
+    pub gathered: AtomicU64,
+}
 
 /// A request to make these segments durable and to report the result to the owner.
 pub(super) struct FlushRequest {
@@ -60,6 +78,25 @@ impl FlushRequest {
         self.partition
             .mailbox
             .deliver(Message::Flushed(self.flush, result));
+    }
+}
+
+impl Unflushed for FlushRequest {
+    fn partition(&self) -> (TopicId, i32) {
+        let partition = &self.partition;
+        (partition.topic_id, partition.topic_partition.partition)
+    }
+
+    fn bytes(&self) -> Option<u64> {
+        match self.segments.as_slice() {
+            [active] => active.unflushed_bytes(),
+            _ => None,
+        }
+    }
+
+    /// A follower fetches again only after its flush. Coordinators serve all tenants.
+    fn may_wait(&self) -> bool {
+        self.partition.is_leader() && !is_internal_topic(&self.partition.topic_partition.topic)
     }
 }
 
@@ -106,19 +143,19 @@ pub struct Flusher {
 impl Flusher {
     /// Starts the flusher of the log directory at `index`.
     #[expect(clippy::disallowed_methods, reason = "`stop` joins the thread")]
-    pub fn start(
+    pub(super) fn start(
         journal: FlushJournal,
         index: usize,
         health: Arc<Health>,
         times: Arc<Latencies>,
-        has_level_3: Arc<AtomicBool>,
+        shared: Arc<SharedState>,
     ) -> std::io::Result<Self> {
         let disk = Disk {
             index,
             health,
             times,
         };
-        let pool = ThreadPool::start("flush", PoolSize::fixed(THREADS), {
+        let pool = ThreadPool::start("flush", THREADS, {
             let disk = disk.clone();
             move |(mut request, flushes): PoolJob| {
                 for flush in &flushes {
@@ -135,7 +172,7 @@ impl Flusher {
                 let disk = disk.clone();
                 let pool = pool.clone();
                 let requests = requests.clone();
-                move || run(journal, &disk, &requests, &pool, &has_level_3)
+                move || run(journal, &disk, &requests, &pool, &shared)
             })
             .inspect_err(|_| pool.stop())?;
         let queue = FlushQueue {
@@ -212,52 +249,83 @@ fn run(
     disk: &Disk,
     requests: &CommitQueue<FlushRequest>,
     pool: &ThreadPool<PoolJob>,
-    has_level_3: &AtomicBool,
+    shared: &SharedState,
 ) {
     let mut group = ExpectedGroup::default();
-    let mut segments = Vec::new();
-    while let Some(mut batch) = requests.take(group, IDLE) {
-        if batch.is_empty() {
-            // `Health` has the error.
-            let _ = disk.write(|| journal.write_buffers());
-            continue;
-        }
-        if has_level_3.load(Ordering::Acquire) {
+    let mut gathering = Gathering::new(Instant::now());
+    loop {
+        let has_waiting = gathering.has_waiting();
+        let (taken, limits) = match requests.take(group, if has_waiting { POLL } else { IDLE }) {
+            Some(taken) if taken.is_empty() && !has_waiting => {
+                // `Health` has the error.
+                let _ = disk.write(|| journal.write_buffers());
+                continue;
+            }
+            Some(taken) => (taken, *shared.gathering.lock()),
+            None if has_waiting => (Vec::new(), GatheringLimits::default()),
+            None => break,
+        };
+        let routes = gathering.route(taken, limits, Instant::now());
+        shared
+            .gathered
+            .fetch_add(routes.gathered, Ordering::Relaxed);
+        if shared.has_level_3.load(Ordering::Acquire) {
             journal.buffer_appends();
         }
-        for request in &mut batch {
-            for segment in &request.segments {
-                FlushRequest::extend(&mut request.flush, segment);
-                segments.push(segment.clone());
+        let mut batch = routes.journal;
+        for request in routes.segments {
+            journal.buffer_appends_to(&request.segments);
+            let flushes = request.segments.iter().map(SegmentFlush::of_append);
+            match flushes.collect() {
+                Some(flushes) => pool.push(request.partition.topic_id, (request, flushes)),
+                None => batch.push(request),
             }
         }
+        if batch.is_empty() {
+            continue;
+        }
+        let segments = segments_of(&mut batch);
         let began = Instant::now();
         let committed = disk.flush(|| journal.commit(&segments));
         group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());
-        segments.clear();
-        let left = match committed {
-            Ok(left) => left,
-            Err(error) => {
-                batch.into_iter().for_each(|r| r.report(Err(error)));
-                continue;
-            }
-        };
-        let mut left: HashMap<_, _> = left
-            .into_iter()
-            .map(|flush| (Arc::as_ptr(flush.segment()), flush))
-            .collect();
-        for request in batch {
-            let own = request.segments.iter().map(Arc::as_ptr);
-            let own: Vec<_> = own.filter_map(|segment| left.remove(&segment)).collect();
-            if own.is_empty() {
-                request.report(Ok(()));
-            } else {
-                pool.push(request.partition.topic_id, (request, own));
-            }
+        gathering.note_commit(began.elapsed());
+        drop(segments);
+        match committed {
+            Ok(left) => finish(batch, left, pool),
+            Err(error) => batch.into_iter().for_each(|r| r.report(Err(error))),
         }
     }
     // First, because a flush that fails there must keep the journal for the next start.
     pool.stop();
     // After an error the journal stays, and the next start replays it.
     let _ = disk.write(|| journal.clear());
+}
+
+/// The segments of a commit that begins now.
+fn segments_of(batch: &mut [FlushRequest]) -> Vec<Arc<Segment>> {
+    let mut segments = Vec::with_capacity(batch.len());
+    for request in batch {
+        for segment in &request.segments {
+            FlushRequest::extend(&mut request.flush, segment);
+            segments.push(segment.clone());
+        }
+    }
+    segments
+}
+
+/// Reports the requests of a commit, but for those whose flushes the journal has `left` to the pool.
+fn finish(batch: Vec<FlushRequest>, left: Vec<SegmentFlush>, pool: &ThreadPool<PoolJob>) {
+    let mut left: HashMap<_, _> = left
+        .into_iter()
+        .map(|flush| (Arc::as_ptr(flush.segment()), flush))
+        .collect();
+    for request in batch {
+        let own = request.segments.iter().map(Arc::as_ptr);
+        let own: Vec<_> = own.filter_map(|segment| left.remove(&segment)).collect();
+        if own.is_empty() {
+            request.report(Ok(()));
+        } else {
+            pool.push(request.partition.topic_id, (request, own));
+        }
+    }
 }

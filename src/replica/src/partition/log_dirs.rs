@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use strandline_log::{
@@ -14,7 +14,8 @@ use strandline_metadata::features::LEVEL_3;
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_types::TopicIdPartition;
 
-use super::flusher::{FlushQueue, Flusher};
+use super::flusher::{FlushQueue, Flusher, SharedState};
+use super::gathering::GatheringLimits;
 use super::health::Health;
 
 /// The log directories of this process, in the order of `log.dirs`.
@@ -27,7 +28,7 @@ pub struct LogDirs {
     pub health: Arc<Health>,
     /// How long flushes of appended records took, in all directories.
     pub flush_times: Arc<Latencies>,
-    has_level_3: Arc<AtomicBool>,
+    shared: Arc<SharedState>,
 }
 
 /// The space in each log directory that records may not use.
@@ -83,12 +84,11 @@ impl LogDirs {
         }
         let health = Health::new(&dirs);
         let flush_times = Arc::<Latencies>::default();
-        let has_level_3 = Arc::<AtomicBool>::default();
+        let shared = Arc::<SharedState>::default();
         let flusher = |(index, d): (usize, &LogDir)| {
             let times = flush_times.clone();
             let journal = FlushJournal::new(d, reserved.journal_bytes);
-            let started =
-                Flusher::start(journal, index, health.clone(), times, has_level_3.clone());
+            let started = Flusher::start(journal, index, health.clone(), times, shared.clone());
             started.map_err(|source| LogDirError::Io {
                 path: d.path.clone(),
                 source,
@@ -102,13 +102,15 @@ impl LogDirs {
             found,
             health,
             flush_times,
-            has_level_3,
+            shared,
         })
     }
 
     /// Follows the finalised level of `strandline.version`.
     pub fn set_level(&self, level: i16) {
-        self.has_level_3.store(level >= LEVEL_3, Ordering::Release);
+        self.shared
+            .has_level_3
+            .store(level >= LEVEL_3, Ordering::Release);
     }
 
     /// Lets the bytes of deleted segments stay so long, for reuse. 0 turns recycling off.
@@ -117,9 +119,24 @@ impl LogDirs {
         self.health.set_recycling_ms(ms);
     }
 
+    /// Lets flushes wait for further appends, in directories that get at least so many bytes.
+    #[doc(hidden)]
+    pub fn set_gathering(&self, max_wait_ms: u64, min_bytes_per_second: u64) {
+        *self.shared.gathering.lock() = GatheringLimits {
+            max_wait: Duration::from_millis(max_wait_ms),
+            min_bytes_per_second,
+        };
+    }
+
+    /// The flushes that have waited for further appends.
+    #[doc(hidden)]
+    pub fn gathered_flushes(&self) -> u64 {
+        self.shared.gathered.load(Ordering::Relaxed)
+    }
+
     /// Whether journals name their segments, and logs keep checksums of their transaction indexes.
     pub fn has_level_3(&self) -> bool {
-        self.has_level_3.load(Ordering::Acquire)
+        self.shared.has_level_3.load(Ordering::Acquire)
     }
 
     /// The replicas that lie in the directories, for the registration.

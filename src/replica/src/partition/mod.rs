@@ -21,6 +21,7 @@ mod failed;
 mod flusher;
 mod gaps;
 mod gate;
+mod gathering;
 mod handle;
 mod health;
 mod housekeeping;

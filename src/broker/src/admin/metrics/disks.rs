@@ -86,6 +86,9 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
         "Time of a flush of appended records, which the records of several partitions share.";
     let family = page.family(name, MetricType::SUMMARY, help);
     family.times(&[], &log_dirs.flush_times);
+    let name = "strandline_log_gathered_flushes_total";
+    let help = "Flushes of busy topics that have waited for further appends.";
+    page.counter(name, help).set(log_dirs.gathered_flushes());
     let mut local: BTreeMap<&str, u64> = BTreeMap::new();
     for partition in partitions {
         *local.entry(&partition.topic_partition.topic).or_default() +=
