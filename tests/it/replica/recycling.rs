@@ -1,11 +1,12 @@
-//! Segments that are written over the files of deleted ones. The build directory must be on ext4 or XFS.
+//! Segments that are written over the files of deleted ones. The build directory must be on ext4
+//! or XFS, with 8 GiB or a tenth of the disk free.
 
 use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use strandline_client::Connection;
-use strandline_tests::{TestBroker, eventually};
+use strandline_tests::{PATIENCE, TestBroker, eventually, within};
 use strandline_wire::batch::RecordToWrite;
 use strandline_wire::compression::Compression;
 use strandline_wire::special_timestamp::LATEST;
@@ -86,7 +87,7 @@ impl Stream {
             if !self.files(MARKER).is_empty() && !self.files(SPARE).is_empty() {
                 return assert!(self.has_deleted_record());
             }
-            assert!(began.elapsed() < strandline_tests::PATIENCE);
+            assert!(began.elapsed() < PATIENCE, "no file is recycled");
         }
     }
 
@@ -108,10 +109,11 @@ impl Stream {
     }
 
     async fn expect_removal(&self) {
-        let is_clean = || async {
-            (!self.has_deleted_record() && self.files(MARKER).is_empty()).then_some(())
-        };
-        eventually("the deleted records leave the disk", is_clean).await;
+        let is_clean =
+            async || (!self.has_deleted_record() && self.files(MARKER).is_empty()).then_some(());
+        // After a minute, they would leave because the partition is idle.
+        let leaving = within(PATIENCE / 2, "the deleted records leave the disk", is_clean);
+        leaving.await.unwrap();
         self.expect_records().await;
     }
 }

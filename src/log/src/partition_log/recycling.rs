@@ -17,6 +17,12 @@ impl PartitionLog {
         self.spares.has_expired_spare(now) || self.spares.has_expired_active(self.active(), now)
     }
 
+    /// Keeps and reuses no file before the next review. Touches no file.
+    #[doc(hidden)]
+    pub fn forbid_recycling(&mut self) {
+        self.spares.forbid();
+    }
+
     #[doc(hidden)]
     pub fn remove_expired_bytes(&mut self, now: Instant) -> Result<(), LogError> {
         if self.spares.has_expired_active(self.active(), now) {

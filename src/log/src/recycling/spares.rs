@@ -131,6 +131,10 @@ impl Spares {
         self.max_age = max_age.filter(|_| is_busy && !self.has_ended);
     }
 
+    pub fn forbid(&mut self) {
+        self.max_age = None;
+    }
+
     fn is_expired(&self, deleted_at: Instant, now: Instant) -> bool {
         let age = now.saturating_duration_since(deleted_at);
         self.max_age.is_none_or(|max_age| age >= max_age)

@@ -2,7 +2,7 @@
 //! replica is checked within a second of a message, and else at its next deadline (`deadlines.rs`).
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use strandline_log::PartitionLog;
 use strandline_node::runtime::clock::monotonic;
@@ -108,12 +108,17 @@ impl OwnedPartition {
 
     /// Precedes each check. Only a check on a disk thread removes bytes, so the result is kept.
     fn review_recycling(&mut self) -> bool {
+        let max_age = self.recycling_age();
+        self.has_expired_bytes = self.log.review_recycling(max_age, Instant::now());
+        self.has_expired_bytes
+    }
+
+    /// How long the bytes of deleted segments may stay. `None`: not at all.
+    pub(super) fn recycling_age(&self) -> Option<Duration> {
         let partition = &self.handle;
         // The deadline for the erasure of a value has no place for old bytes.
         let max_age = partition.health.recycling_age(partition.log_dir());
-        let max_age = max_age.filter(|_| !partition.config().cleanup_policy.compact);
-        self.has_expired_bytes = self.log.review_recycling(max_age, Instant::now());
-        self.has_expired_bytes
+        max_age.filter(|_| !partition.config().cleanup_policy.compact)
     }
 
     fn remove_expired_bytes(&mut self) -> bool {

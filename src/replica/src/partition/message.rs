@@ -45,7 +45,11 @@ pub(super) enum Message {
     /// The log directory has failed.
     Offline,
     /// Closes the log of a removed replica, and returns its directory.
-    Remove(oneshot::Sender<PathBuf>),
+    Remove {
+        /// Otherwise the directory is set aside, and must have only Kafka's files.
+        is_deleted: bool,
+        reply: oneshot::Sender<PathBuf>,
+    },
     /// Closes the log because the broker stops.
     Stop(oneshot::Sender<()>),
 }
@@ -95,7 +99,7 @@ impl OwnedPartition {
     /// Whether the handler may flush, open or remove files, beyond a write to the active segment.
     pub(super) fn may_flush(&mut self, message: &Message) -> bool {
         let by_itself = match message {
-            Message::Run(_) | Message::Remove(_) | Message::Stop(_) => return true,
+            Message::Run(_) | Message::Remove { .. } | Message::Stop(_) => return true,
             Message::Append { .. } | Message::AppendFetched { .. }
                 if self.due_checkpoint.is_some() =>
             {
@@ -161,6 +165,10 @@ impl OwnedPartition {
             Message::PeriodicCheck(_) | Message::LeaderLog(_) | Message::ReplicaFetched(_)
         ) {
             self.wake();
+            // The level or a setting may have changed since the last check.
+            if self.recycling_age().is_none() {
+                self.log.forbid_recycling();
+            }
         }
         match message {
             Message::Append {
@@ -187,13 +195,15 @@ impl OwnedPartition {
             Message::PeriodicCheck(check) => self.check(&check),
             Message::LeaderLog(reply) => drop(reply.send(self.leader_log())),
             Message::Offline => self.go_offline(),
-            Message::Remove(reply) => {
+            Message::Remove { is_deleted, reply } => {
                 self.step(Event::RejectWaiters(Rejection::Closed));
                 self.handle.set_offline();
                 // A flush that needs a missing file reports that itself.
                 let _ = self.log.keep_open();
-                // The directory may be set aside for a week. An error is logged when that happens.
-                let _ = self.log.end_recycling();
+                if !is_deleted {
+                    // An error is logged when the directory is set aside.
+                    let _ = self.log.end_recycling();
+                }
                 let directory = self.log.directory().to_path_buf();
                 drop(self);
                 let _ = reply.send(directory);

@@ -32,7 +32,8 @@ impl PartitionManager {
     pub(super) async fn close_all(self: &Arc<Self>, gone: Vec<(Arc<Partition>, Disposal)>) {
         let mut closed = Vec::new();
         for (partition, disposal) in gone {
-            if let Some(path) = self.shards.close(&partition).await {
+            let is_deleted = disposal == Disposal::Delete;
+            if let Some(path) = self.shards.close(&partition, is_deleted).await {
                 closed.push((partition, path, disposal));
             }
         }

@@ -82,9 +82,11 @@ impl ShardPool {
     }
 
     /// Closes a log, and returns its directory. `None` after the stop.
-    pub(super) async fn close(&self, partition: &Partition) -> Option<PathBuf> {
+    pub(super) async fn close(&self, partition: &Partition, is_deleted: bool) -> Option<PathBuf> {
         let (reply, directory) = oneshot::channel();
-        partition.mailbox.deliver(Message::Remove(reply));
+        partition
+            .mailbox
+            .deliver(Message::Remove { is_deleted, reply });
         let directory = directory.await.ok()?;
         self.deadlines.remove(partition.key());
         self.open.lock().as_mut()?.remove(&partition.key());
