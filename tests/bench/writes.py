@@ -86,12 +86,13 @@ def measure(report, _megabytes):
 
     for title, file_system in (("ext4", "ext4"), ("XFS", "xfs")):
         with running(partial(disks.file_system, file_system), "flushed") as broker:
-            found = rounds(f"{title}, Java's defaults", partial(default_batches, broker, megabytes))
-            report.row(f"{title}, Java's default batches: {RATE}", column(found, RATE))
-            report.row(f"{title}, Java's default batches: {WRITTEN}", column(found, WRITTEN), target=("≤", 1.25))
+            # The trickle comes first, because the removal of a busy topic's spare files would count as its writes.
             broker.create_topic("trickle", 100)
             found = rounds(f"{title}, trickle", partial(trickle, broker))
             report.row(f"{title}, a trickle: {WRITTEN}", column(found, WRITTEN), target=("≤", 44))
+            found = rounds(f"{title}, Java's defaults", partial(default_batches, broker, megabytes))
+            report.row(f"{title}, Java's default batches: {RATE}", column(found, RATE))
+            report.row(f"{title}, Java's default batches: {WRITTEN}", column(found, WRITTEN), target=("≤", 1.25))
     sustained = []
     for kind in ("flushed", "kafka"):
         with running(partial(disks.gp3, MEMORY_BYTES), kind) as broker:
