@@ -24,8 +24,11 @@ VALUES = 7
 SEGMENT_BYTES = 2 << 20
 WARM_UP_REQUESTS, REQUESTS = 600, 600
 MAX_FLUSH_THREADS = 48
-# A debug build does not reach the default rate.
-PROPERTIES = "strandline.log.dir.gathering.min.bytes.per.second=0\nlog.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=0"
+# A debug build on a busy machine is too slow for the defaults of the first two.
+PROPERTIES = """strandline.log.dir.gathering.min.bytes.per.second=0
+strandline.log.dir.gathering.ms=1000
+log.retention.check.interval.ms=100
+log.segment.delete.delay.ms=0"""
 CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ 0x82F63B78 * (crc & 1), range(8), byte) for byte in range(256)]
 
 
@@ -92,7 +95,7 @@ def run(cluster: Cluster, partitions: int) -> None:
     recycled = sum(path.suffix == ".recycled" for path in files())
     threads = cluster.first.threads().count("flush")
     measured(f"{partitions} partitions: {ratio:.2f} bytes for each byte, {gathered:.0f} gathered flushes, {recycled} recycled segments")
-    assert 1 <= ratio <= 1.4 and recycled > 0 and 0 < threads <= MAX_FLUSH_THREADS
+    assert 1 <= ratio <= 1.4 and gathered > 0 and recycled > 0 and threads <= MAX_FLUSH_THREADS
 
     cluster.kill()
     cluster.start()

@@ -253,6 +253,8 @@ fn run(
 ) {
     let mut group = ExpectedGroup::default();
     let mut gathering = Gathering::new(Instant::now());
+    // Only while write buffers may have bytes of that commit.
+    let mut last_commit = None::<Instant>;
     loop {
         let has_waiting = gathering.has_waiting();
         let (taken, limits) = match requests.take(group, if has_waiting { POLL } else { IDLE }) {
@@ -282,6 +284,10 @@ fn run(
             }
         }
         if batch.is_empty() {
+            // Requests that bypass the journal keep this thread from being idle.
+            if last_commit.take_if(|at| at.elapsed() >= IDLE).is_some() {
+                let _ = disk.write(|| journal.write_buffers());
+            }
             continue;
         }
         let segments = segments_of(&mut batch);
@@ -289,6 +295,7 @@ fn run(
         let committed = disk.flush(|| journal.commit(&segments));
         group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());
         gathering.note_commit(began.elapsed());
+        last_commit = Some(began);
         drop(segments);
         match committed {
             Ok(left) => finish(batch, left, pool),

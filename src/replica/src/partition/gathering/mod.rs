@@ -20,7 +20,7 @@ use topic::{GatheredTopic, Pause};
 const WINDOW: Duration = Duration::from_millis(250);
 /// A state outlasts the last window that has justified it by this time, because producers pause.
 const GRACE: Duration = Duration::from_secs(1);
-/// A smaller append never waits, and is no load.
+/// A flush of fewer bytes does not begin to wait, and is no load.
 const MIN_BYTES: u64 = 8 << 10;
 /// In a loaded directory, so many bytes are flushed in their segment. With fewer, a cloud volume would
 /// reach its limit of requests before the journal reaches the limit of bytes.
@@ -131,6 +131,7 @@ impl<Request: Unflushed> Gathering<Request> {
     ) -> Routes<Request> {
         if limits.max_wait.is_zero() {
             self.loaded_until = now;
+            self.window = Window::new(now);
         } else if self.is_window_over(limits, now) {
             self.end_window(limits, now);
         }
