@@ -22,8 +22,8 @@ const WINDOW: Duration = Duration::from_millis(250);
 const GRACE: Duration = Duration::from_secs(1);
 /// A flush of fewer bytes does not begin to wait, and is no load.
 const MIN_BYTES: u64 = 8 << 10;
-/// In a loaded directory, so many bytes are flushed in their segment. With fewer, a cloud volume would
-/// reach its limit of requests before the journal reaches the limit of bytes.
+/// In a loaded directory, so many bytes are flushed in their segment at once. With fewer, a cloud
+/// volume would reach its limit of requests before the journal reaches the limit of bytes.
 const BYPASS_BYTES: u64 = 40 << 10;
 /// The same for a flush that has waited. Few of those are so small, or their topic stops waiting.
 const GATHERED_BYPASS_BYTES: u64 = 24 << 10;
@@ -144,7 +144,7 @@ impl<Request: Unflushed> Gathering<Request> {
         let mut gathered = self.end_topics(is_loaded, now);
         for request in requests {
             let bytes = request.bytes().filter(|bytes| *bytes >= MIN_BYTES);
-            if let Some(bytes) = bytes.filter(|_| request.may_wait()) {
+            if let Some(bytes) = bytes.filter(|bytes| *bytes < BYPASS_BYTES && request.may_wait()) {
                 let (id, partition) = request.partition();
                 if let Some(topic) = self.topics.get_mut(&id) {
                     topic.hold(request, now);

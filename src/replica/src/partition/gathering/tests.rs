@@ -230,6 +230,14 @@ fn the_flushes_of_light_topics_small_appends_and_followers_never_wait_beside_a_b
 }
 
 #[test]
+fn batches_that_bypass_the_journal_by_themselves_never_wait() {
+    let mut directory = Directory::new([Producer::new(1, 8, 1).with_pace(50_000, 1)]);
+    let [totals] = directory.run(5000);
+    assert_eq!(totals.delayed, 0);
+    assert!(totals.bypassed > 10 * totals.journaled, "{totals:?}");
+}
+
+#[test]
 fn no_flush_waits_below_the_rate_on_a_disk_with_bandwidth_to_spare_or_with_the_setting_0() {
     let changes: [fn(&mut Directory); 3] = [
         |directory| directory.limits.min_bytes_per_second = 1 << 30,
