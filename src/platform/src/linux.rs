@@ -12,7 +12,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 use rustix::io::ReadWriteFlags;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
-use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use rustix::process::{DumpableBehavior, Resource, getrlimit, set_dumpable_behavior};
 
 use crate::ProcessUsage;
 
@@ -57,8 +57,14 @@ pub fn detach_pages(file: &File) -> io::Result<()> {
     // A multiple of every block size, and of the largest run of pages that the cache keeps together.
     const STEP_BYTES: u64 = 1 << 30;
     let length = file.metadata()?.len();
+    let padded = length.next_multiple_of(STEP_BYTES);
+    // A file that exceeds this limit ends the process with SIGXFSZ.
+    let limit = getrlimit(Resource::Fsize).current;
+    if limit.is_some_and(|limit| limit < padded.saturating_add(STEP_BYTES)) {
+        return Err(io::ErrorKind::Unsupported.into());
+    }
     // The kernel fills a run of pages that reaches beyond the file's end with zeros instead.
-    file.set_len(length.next_multiple_of(STEP_BYTES))?;
+    file.set_len(padded)?;
     // Either call drops the pages of all blocks that it moves.
     let moved = [FallocateFlags::INSERT_RANGE, FallocateFlags::COLLAPSE_RANGE]
         .into_iter()
