@@ -57,7 +57,7 @@ fn appends(journal: &Path) -> Vec<Append> {
 fn corrupt_journal(node: &Path) -> usize {
     allow_error("the flush journal is corrupt");
     let log_dir = node.join("log");
-    let files = ["flush-journal-0", "flush-journal-1"].map(|name| log_dir.join(name));
+    let files = ["flush-journal-2", "flush-journal-3"].map(|name| log_dir.join(name));
     let mut all: Vec<_> = files.iter().flat_map(|file| appends(file)).collect();
     all.sort();
     let append = &all[all.len() - 2];

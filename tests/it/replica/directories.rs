@@ -140,7 +140,7 @@ async fn deleted_records_leave_the_flush_journal_and_others_survive_its_expiry()
         client.create_topic(topic, 1, &[]).await.unwrap();
     }
     let mut wanted = produce(&mut client, "kept", 100, 200).await;
-    let journal = [0, 1].map(|turn| broker.path().join(format!("log/flush-journal-{turn}")));
+    let journal = [2, 3].map(|turn| broker.path().join(format!("log/flush-journal-{turn}")));
     eventually("the journal has the value", || async {
         write(&broker, "deleted", &["k=SECRET"]).await;
         journal.iter().find(|file| has(file, "SECRET"))

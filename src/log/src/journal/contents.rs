@@ -11,7 +11,7 @@ use super::frame::{Change, Entry, FRAME_HEADER_BYTES};
 use super::name::{NAMES_FILE, SegmentName};
 use super::scan::Scan;
 use super::segment_file::segment_files;
-use super::{MOST_BYTES, NAMES};
+use super::{LEVEL_5_NAMES, MOST_BYTES, NAMES};
 use crate::durability::FileId;
 
 /// A longer gap has more than one frame.
@@ -54,9 +54,13 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// `None` where the directory has no journal.
+    /// `None` where the directory has no journal. Beside that of level 5, another one can only be
+    /// from a later run of an earlier release, and so comes second.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let scans = scan_files(directory)?;
+        let mut scans = scan_files(directory, LEVEL_5_NAMES)?;
+        if scans.is_empty() {
+            scans = scan_files(directory, NAMES)?;
+        }
         let Some(newest) = scans.last().map(Scan::turn) else {
             return Ok(None);
         };
@@ -158,9 +162,9 @@ impl Contents {
 }
 
 /// The files of the journal, the older one first.
-fn scan_files(directory: &Path) -> io::Result<Vec<Scan>> {
+fn scan_files(directory: &Path, names: [&'static str; 2]) -> io::Result<Vec<Scan>> {
     let mut scans = Vec::new();
-    for name in NAMES {
+    for name in names {
         match File::open(directory.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             opened => scans.push(Scan::begin(name, opened?)?),

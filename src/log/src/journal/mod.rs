@@ -66,6 +66,9 @@ pub(crate) use replay::replay;
 
 /// The two files, which take turns.
 const NAMES: [&str; 2] = ["flush-journal-0", "flush-journal-1"];
+/// The same from level 5 on. An earlier release replays and removes the journal before it finds the
+/// level too high, and would lose the ranges of recycled segments.
+const LEVEL_5_NAMES: [&str; 2] = ["flush-journal-2", "flush-journal-3"];
 /// The longest range, and the ranges of one frame together.
 const MOST_BYTES: u64 = 1 << 20;
 /// A turn of a file ends after this and [`TURN_TIME_EACH`] for each segment, or when the file has [`MOST_BYTES`] for each.
@@ -104,6 +107,18 @@ impl FlushJournal {
         // Without names, a copy of the directory could not replay the only copy of a record.
         journal.names_segments = true;
         journal.buffers_appends = true;
+    }
+
+    /// Only at level 5 does the journal take recycled segments. A change removes the journal as
+    /// [`FlushJournal::clear`] does, because its files get other names.
+    #[doc(hidden)]
+    pub fn set_level_5(&mut self, has_level_5: bool) -> Result<(), LogError> {
+        let mut journal = self.0.lock();
+        if journal.has_level_5 != has_level_5 {
+            journal.clear()?;
+            journal.has_level_5 = has_level_5;
+        }
+        Ok(())
     }
 
     /// Extends [`FlushJournal::buffer_appends`] to segments that bypass the journal for now.
@@ -255,6 +270,7 @@ pub(crate) struct Journal {
     lock: FileId,
     names_segments: bool,
     buffers_appends: bool,
+    has_level_5: bool,
     buffers: Arc<WriteBuffers>,
     /// The files whose names the active file has.
     named: HashSet<FileId>,
@@ -291,6 +307,7 @@ impl Journal {
             lock: directory.lock_id,
             names_segments: false,
             buffers_appends: false,
+            has_level_5: false,
             buffers: WriteBuffers::new(limit / 2),
             named: HashSet::new(),
             limit,
@@ -332,7 +349,9 @@ impl Journal {
     fn commit_frames(&mut self, segments: &[Arc<Segment>]) -> Result<Vec<SegmentFlush>, LogError> {
         let (mut group, mut bytes, mut others) = (Vec::new(), 0u64, Vec::new());
         for flush in segments.iter().map(SegmentFlush::begin) {
-            if !self.file_system.has(flush.segment.device()) {
+            // A segment stays recycled for a moment after the level was lowered.
+            let exceeds_level = !self.has_level_5 && flush.segment.recycled.is_recycled();
+            if exceeds_level || !self.file_system.has(flush.segment.device()) {
                 others.push(flush);
                 continue;
             }
@@ -521,7 +540,11 @@ impl Journal {
 
     /// The names of the other file and of the active one.
     fn file_names(&self) -> [&'static str; 2] {
-        let [even, odd] = NAMES;
+        let [even, odd] = if self.has_level_5 {
+            LEVEL_5_NAMES
+        } else {
+            NAMES
+        };
         if self.generation.is_multiple_of(2) {
             [odd, even]
         } else {

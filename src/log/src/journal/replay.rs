@@ -39,9 +39,14 @@ const LOGGED_PARTITIONS: usize = 20;
 /// Writes the ranges of the journal of `directory` into their segments, and removes the journal. No log of the directory
 /// may be open, and its file system was flushed. Returns the number of bytes that the segments lacked.
 pub(crate) fn replay(directory: &Path) -> io::Result<u64> {
-    let Some(journal) = Contents::read(directory)? else {
-        return Ok(0);
-    };
+    let mut missing = 0;
+    while let Some(journal) = Contents::read(directory)? {
+        missing += replay_one(directory, journal)?;
+    }
+    Ok(missing)
+}
+
+fn replay_one(directory: &Path, journal: Contents) -> io::Result<u64> {
     // The old batches in a recycled file would look like later ones, and stop the replay.
     for partition in partition_directories(directory)? {
         remove_old_bytes(&partition).map_err(io::Error::other)?;

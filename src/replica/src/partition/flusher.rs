@@ -42,6 +42,7 @@ const THREADS: PoolSize = PoolSize {
 #[derive(Debug, Default)]
 pub(super) struct SharedState {
     pub has_level_3: AtomicBool,
+    pub has_level_5: AtomicBool,
     pub gathering: Mutex<GatheringLimits>,
     /// The flushes that have waited for further appends.
     pub gathered: AtomicU64,
@@ -253,11 +254,17 @@ fn run(
 ) {
     let mut group = ExpectedGroup::default();
     let mut gathering = Gathering::new(Instant::now());
+    let mut has_level_5 = false;
     // Only while write buffers may have bytes of that commit.
     let mut last_commit = None::<Instant>;
     loop {
         let has_waiting = gathering.has_waiting();
-        let (taken, limits) = match requests.take(group, if has_waiting { POLL } else { IDLE }) {
+        let taken = requests.take(group, if has_waiting { POLL } else { IDLE });
+        let is_level_5 = shared.has_level_5.load(Ordering::Acquire);
+        if has_level_5 != is_level_5 && disk.write(|| journal.set_level_5(is_level_5)).is_ok() {
+            has_level_5 = is_level_5;
+        }
+        let (taken, limits) = match taken {
             Some(taken) if taken.is_empty() && !has_waiting => {
                 // `Health` has the error.
                 let _ = disk.write(|| journal.write_buffers());

@@ -10,7 +10,7 @@ use strandline_log::{
     FlushJournal, LogDir, LogDirError, PartitionDirectories, check_moved_partitions,
 };
 use strandline_metadata::controller::FoundReplica;
-use strandline_metadata::features::LEVEL_3;
+use strandline_metadata::features::{LEVEL_3, LEVEL_5};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_types::TopicIdPartition;
 
@@ -111,6 +111,9 @@ impl LogDirs {
         self.shared
             .has_level_3
             .store(level >= LEVEL_3, Ordering::Release);
+        self.shared
+            .has_level_5
+            .store(level >= LEVEL_5, Ordering::Release);
     }
 
     /// Lets the bytes of deleted segments stay so long, for reuse. 0 turns recycling off.
