@@ -14,13 +14,15 @@ use tempfile::TempDir;
 
 use super::compaction_settings::set;
 use super::log_starts::delete_records;
+use crate::bystander::metric;
 use crate::recovery::TOPIC_RESOURCE;
-use crate::{read_all, run_tool, value_of};
+use crate::{produce, read_all, run_tool, value_of};
 
 const BROKER_RESOURCE: i8 = 4;
 /// Ten records fill a segment. Each is too large for the flush journal.
 const RECORD_BYTES: usize = 100_000;
 const SPARE: &str = ".log.deleted";
+const SPARE_BYTES: &str = "strandline_log_spare_bytes";
 const MARKER: &str = ".recycled";
 
 /// A partition whose records are deleted as fast as they are written.
@@ -85,6 +87,7 @@ impl Stream {
         loop {
             self.advance().await;
             if !self.files(MARKER).is_empty() && !self.files(SPARE).is_empty() {
+                assert!(metric(&self.broker, SPARE_BYTES).await > 0.0);
                 return assert!(self.has_deleted_record());
             }
             assert!(began.elapsed() < PATIENCE, "no file is recycled");
@@ -170,4 +173,36 @@ async fn no_file_is_recycled_below_level_5() {
     stream.advance_until_recycled().await;
     stream.expect_records().await;
     stream.broker.stop().await;
+}
+
+/// Such a release replays and removes the journal before it finds that it cannot run at level 5.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_release_finds_a_flush_journal_only_below_level_5() {
+    let mut broker = TestBroker::start(&[]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await.unwrap();
+    let mut values = Vec::new();
+    for (change, level) in [("downgrade", 4), ("upgrade", 5)] {
+        values.extend(produce(&mut client, "t", 30, 100).await);
+        let command = format!("{change} --feature strandline.version={level}");
+        assert!(run_tool(&broker.address(), "kafka-features", &command).await);
+        let has_only_its_files = async || {
+            values.extend(produce(&mut client, "t", 30, 100).await);
+            let exists = |n| {
+                broker
+                    .path()
+                    .join(format!("log/flush-journal-{n}"))
+                    .exists()
+            };
+            let found = [[0, 1], [2, 3]].map(|pair| pair.into_iter().any(exists));
+            (found == [level == 4, level == 5]).then_some(())
+        };
+        let renaming = within(PATIENCE, "the journal has its names", has_only_its_files);
+        renaming.await.unwrap();
+        broker.kill().await;
+        broker.resume().await;
+        client = broker.client().await;
+        assert!(read_all(&mut client, "t", 0).await == values);
+    }
+    broker.stop().await;
 }

@@ -30,6 +30,9 @@ pub(super) const SPARE: &str = "log.deleted";
 /// A reuse costs four flushes, which a smaller file does not earn back.
 const MIN_BYTES: u64 = 256 << 10;
 const MAX_SPARES: usize = 64;
+/// Beyond the first spare, a partition keeps only those that it will fill in this time: two rounds of
+/// retention, by default. Operators who shorten a retention expect their space back.
+const HORIZON: Duration = Duration::from_secs(600);
 /// A partition without appends for so long returns the space of its old bytes.
 const MAX_IDLE: Duration = Duration::from_secs(60);
 
@@ -143,6 +146,17 @@ impl Spares {
     pub fn has_expired_spare(&self, now: Instant) -> bool {
         let oldest = self.files.front();
         oldest.is_some_and(|spare| self.is_expired(spare.deleted_at, now))
+            || self.files.len() > self.needed_spares(now)
+    }
+
+    /// The spares that the partition will have written over in time, at its present pace.
+    fn needed_spares(&self, now: Instant) -> usize {
+        let filling = now.saturating_duration_since(self.rolled_at);
+        let segments_in =
+            |time: Duration| time.div_duration_f64(self.fill_time.max(filling)) as usize;
+        // The active segment is filled first.
+        let in_time = self.max_age.map_or(0, segments_in).saturating_sub(1);
+        in_time.min(segments_in(HORIZON).clamp(1, MAX_SPARES))
     }
 
     pub fn has_expired_active(&self, active: &Segment, now: Instant) -> bool {
@@ -173,13 +187,7 @@ impl Spares {
     /// Removes the files of a segment, but keeps its log if the partition will have written over
     /// it in time.
     pub fn delete(&mut self, segment: &Segment, now: Instant) -> Result<(), LogError> {
-        let pace = self
-            .fill_time
-            .max(now.saturating_duration_since(self.rolled_at));
-        // The active segment and the earlier spares are filled first.
-        let needed = pace.saturating_mul(self.files.len() as u32 + 2);
-        let is_kept = self.max_age.is_some_and(|max_age| needed <= max_age)
-            && self.files.len() < MAX_SPARES
+        let is_kept = self.files.len() < self.needed_spares(now)
             && segment.bytes() >= MIN_BYTES
             && is_on_own_disk(segment);
         if is_kept {

@@ -52,6 +52,7 @@ impl Replica {
         let dir = LogDir::open(&parent.path().join("logs"), 1, None, 0).unwrap();
         let mut journal = FlushJournal::new(&dir, 8 << 20);
         journal.buffer_appends();
+        journal.set_level_5(true).unwrap();
         let name = TopicPartition::new("t", 0);
         let path = dir.create_replica(&name, TopicId(Uuid::from_u128(7)), None);
         let mut log = open(&path.unwrap(), 0, false).unwrap();
@@ -384,6 +385,35 @@ fn deleted_records_leave_the_disk_at_their_age_when_idle_and_when_recycling_is_o
         assert_eq!(replica.has_value(1), stays, "{max_age:?} {later:?}");
         assert_eq!(replica.log.old_bytes() > 0, stays);
         assert!(replica.has_value(2));
+    }
+}
+
+#[test]
+fn a_partition_that_slows_down_returns_the_spares_that_it_will_not_need_soon() {
+    let mut replica = Replica::new();
+    replica.produce(4 * BATCHES, 2);
+    (0..5).for_each(|_| replica.delete_first());
+    let began = Instant::now();
+    // The first append rolls, and takes a spare.
+    for (minutes, spares) in [(0, 4), (3, 3), (20, 1), (31, 0)] {
+        // The partition is not idle, but fills no segment.
+        replica.produce(1, 3);
+        replica.expire(Some(HOUR), began + Duration::from_secs(60 * minutes));
+        let is_spare = |path: &&PathBuf| path.extension().is_some_and(|e| e == "deleted");
+        let found = files(replica.log.directory());
+        assert_eq!(found.iter().filter(is_spare).count(), spares, "{minutes}");
+    }
+}
+
+#[test]
+fn the_journal_takes_a_recycled_segment_only_at_level_5() {
+    for has_level_5 in [true, false] {
+        let mut replica = Replica::recycled();
+        replica.journal.set_level_5(has_level_5).unwrap();
+        append(&mut replica.log, batch(2)).unwrap();
+        let active = replica.active();
+        let left = replica.journal.commit(&[active]).unwrap();
+        assert_eq!(left.is_empty(), has_level_5);
     }
 }
 

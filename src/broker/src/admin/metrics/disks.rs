@@ -89,6 +89,10 @@ pub(super) fn render(page: &mut Page, broker: &Services, partitions: &[Arc<Parti
     let name = "strandline_log_gathered_flushes_total";
     let help = "Flushes of busy topics that have waited for further appends.";
     page.counter(name, help).set(log_dirs.gathered_flushes());
+    let name = "strandline_log_spare_bytes";
+    let help = "Bytes of deleted segments that stay on this broker's disks until new segments are written over them.";
+    let spare_bytes: u64 = partitions.iter().map(|p| p.old_bytes()).sum();
+    page.gauge(name, help).set(spare_bytes);
     let mut local: BTreeMap<&str, u64> = BTreeMap::new();
     for partition in partitions {
         *local.entry(&partition.topic_partition.topic).or_default() +=
