@@ -103,7 +103,7 @@ pub struct Before {
     pub topic: TopicId,
     pub end_offset: i64,
     deleted_below: i64,
-    log_start_offset: i64,
+    pub log_start_offset: i64,
     tick: u64,
 }
 

@@ -1,5 +1,7 @@
 //! A user of the web console pages through a topic, forward or backward.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use rand::RngExt;
 use serde_json::json;
@@ -12,6 +14,8 @@ use crate::model::Isolation::{ReadCommitted, ReadUncommitted};
 use crate::random::pick;
 
 const PAGES: usize = 3;
+/// A replaced leader may respond with its own offsets for so long.
+const LEADER_LEASE: Duration = Duration::from_secs(1);
 
 impl Worker<'_> {
     /// Every offset that a response no longer lists as unread must be accounted for.
@@ -40,7 +44,12 @@ impl Worker<'_> {
                 "max_seconds": 2,
             });
             let before = self.run.model().before(topic);
-            let (found, records) = self.client.search(&request)?;
+            let (mut found, mut records) = self.client.search(&request)?;
+            if found["logs"][0]["start"].as_i64() < Some(before.log_start_offset) {
+                // Unlike the model's client, a broker whose metadata lag names no newer leader epoch.
+                std::thread::sleep(LEADER_LEASE);
+                (found, records) = self.client.search(&request)?;
+            }
             let bounds = |of: &serde_json::Value| of["start"].as_i64().zip(of["end"].as_i64());
             let ((start, end), (log_start_offset, log_end)) = bounds(&range)
                 .zip(bounds(&found["logs"][0]))
