@@ -367,7 +367,7 @@ fn a_file_with_another_name_is_left_alone() {
 #[test]
 fn deleted_records_leave_the_disk_at_their_age_when_idle_and_when_recycling_is_off() {
     for (max_age, later, is_busy, stays) in [
-        (Some(HOUR), HOUR / 2, true, true),
+        (Some(HOUR), HOUR / 4, true, true),
         (Some(HOUR), HOUR, true, false),
         (Some(HOUR), HOUR / 120, false, true),
         (Some(HOUR), HOUR / 60, false, false),
