@@ -302,6 +302,7 @@ fn run(
         let committed = disk.flush(|| journal.commit(&segments));
         group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());
         gathering.note_commit(began.elapsed());
+        batch.iter().for_each(|r| gathering.note_committed(r));
         last_commit = Some(began);
         drop(segments);
         match committed {

@@ -78,8 +78,16 @@ struct Window {
     /// The time of the journal's commits.
     committing: Duration,
     bytes: u64,
-    /// The bytes and the partitions of the topics whose requests could have waited.
-    topics: HashMap<TopicId, (u64, HashSet<i32>)>,
+    topics: HashMap<TopicId, TopicLoad>,
+}
+
+/// The requests of a topic that could have waited.
+#[derive(Default)]
+struct TopicLoad {
+    bytes: u64,
+    partitions: HashSet<i32>,
+    /// An append has arrived during a commit of its partition.
+    is_pipelined: bool,
 }
 
 impl Window {
@@ -122,6 +130,13 @@ impl<Request: Unflushed> Gathering<Request> {
         self.window.committing = self.window.committing.saturating_add(duration);
     }
 
+    /// Follows the commit of a request, and precedes its acknowledgement.
+    pub fn note_committed(&mut self, request: &Request) {
+        if let Some(load) = self.window.topics.get_mut(&request.partition().0) {
+            load.is_pipelined = load.is_pipelined || request.bytes() > Some(0);
+        }
+    }
+
     /// Takes new requests, and returns those among all requests whose flush is due.
     pub fn route(
         &mut self,
@@ -150,9 +165,9 @@ impl<Request: Unflushed> Gathering<Request> {
                     topic.hold(request, now);
                     continue;
                 }
-                let (sum, partitions) = self.window.topics.entry(id).or_default();
-                *sum += bytes;
-                partitions.insert(partition);
+                let load = self.window.topics.entry(id).or_default();
+                load.bytes += bytes;
+                load.partitions.insert(partition);
             }
             let bytes = bytes.unwrap_or(0);
             self.window.bytes += bytes;
@@ -195,9 +210,10 @@ impl<Request: Unflushed> Gathering<Request> {
             topic.end_window(now);
         }
         self.pauses.retain(|_, pause| pause.is_remembered(now));
-        for (id, (bytes, partitions)) in window.topics {
-            let is_busy =
-                bytes.checked_div(partitions.len() as u64) >= Some(min_bytes / PARTITION_SHARE);
+        for (id, load) in window.topics {
+            let average = load.bytes.checked_div(load.partitions.len() as u64);
+            // A producer that waits for each response would send nothing during the wait.
+            let is_busy = load.is_pipelined && average >= Some(min_bytes / PARTITION_SHARE);
             if is_busy && self.pauses.get(&id).is_none_or(|pause| pause.is_over(now)) {
                 let trial = || GatheredTopic::new(now);
                 self.topics.entry(id).or_insert_with(trial);

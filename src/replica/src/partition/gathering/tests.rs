@@ -115,7 +115,7 @@ impl Producer {
 struct Directory {
     gathering: Gathering<Log>,
     limits: GatheringLimits,
-    /// The time that the disk reports for a commit. Every flush ends after 2 ms.
+    /// The time that the disk reports for a commit. Every flush takes as long, and at least 2 ms.
     commit_time: Duration,
     producers: Vec<Producer>,
     flushing: VecDeque<(u64, Log)>,
@@ -148,6 +148,7 @@ impl Directory {
         let now = self.began + Duration::from_millis(self.ms);
         while let Some((_, log)) = self.flushing.pop_front_if(|(end, _)| *end <= self.ms) {
             log.0.flushed.set(log.0.flushing.get());
+            self.gathering.note_committed(&log);
             log.0.requested_at.set(None);
         }
         let mut requests = Vec::new();
@@ -180,7 +181,8 @@ impl Directory {
             totals.delayed += u64::from(!delay.is_zero());
             totals.max_delay = totals.max_delay.max(delay);
             log.0.flushing.set(log.0.appended.get());
-            self.flushing.push_back((self.ms + 2, log));
+            let flush_ms = self.commit_time.as_millis().max(2) as u64;
+            self.flushing.push_back((self.ms + flush_ms, log));
         }
     }
 }
@@ -254,13 +256,18 @@ fn no_flush_waits_below_the_rate_on_a_disk_with_bandwidth_to_spare_or_with_the_s
 }
 
 #[test]
-fn a_producer_that_waits_for_each_response_is_tried_ever_more_seldom() {
-    let mut directory = Directory::new([Producer::new(1, 8, 1)]);
+fn a_producer_that_waits_for_each_response_is_never_tried() {
+    let [totals] = Directory::new([Producer::new(1, 8, 1)]).run(5000);
+    assert_eq!((totals.delayed, totals.bypassed), (0, 0));
+}
+
+#[test]
+fn a_producer_with_too_few_requests_in_flight_is_tried_ever_more_seldom() {
+    let mut directory = Directory::new([Producer::new(1, 8, 2)]);
     let mut trials = Vec::new();
     for second in 0..100 {
         let [totals] = directory.run(1000);
-        assert_eq!(totals.bypassed, 0);
-        assert!(totals.max_delay <= 12 * MS);
+        assert!(totals.max_delay <= 13 * MS);
         if totals.delayed > 0 && trials.last().is_none_or(|last| second > last + 1) {
             trials.push(second);
         }
@@ -273,7 +280,7 @@ fn no_flush_waits_longer_than_the_setting_and_none_once_it_is_0() {
     let producer = Producer::new(1, 48, 100).with_pace(BATCH, 10);
     let mut directory = Directory::new([producer]);
     directory.limits.max_wait = 25 * MS;
-    directory.commit_time = 5 * MS;
+    directory.commit_time = 12 * MS;
     let [totals] = directory.run(3000);
     assert_eq!(totals.max_delay, 25 * MS);
     while !directory.gathering.has_waiting() {
