@@ -8,7 +8,7 @@ mod coordinators;
 mod failing_store;
 mod fetch_sessions;
 mod full_pools;
-pub(crate) mod gathered_flushes;
+mod gathered_flushes;
 #[cfg(target_os = "linux")]
 mod hung_disks;
 #[cfg(target_os = "linux")]
@@ -30,6 +30,8 @@ mod time_seeks;
 mod unread_responses;
 
 use strandline_tests::{Bystander, TestBroker};
+
+pub(crate) use gathered_flushes::SETTINGS as GATHERING_SETTINGS;
 
 /// Starts a broker with a topic `t` for the offender, and a bystander that has begun to work.
 async fn broker_with_bystander(properties: &[(&str, &str)]) -> (TestBroker, Bystander) {

@@ -161,7 +161,7 @@ async fn a_setting_without_a_row_is_reported() {
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
         crate::coordinators::dead_letters::BROKER_SETTINGS.into(),
-        crate::bystander::gathered_flushes::SETTINGS.into(),
+        crate::bystander::GATHERING_SETTINGS.into(),
         vec![
             UNCLEAN,
             crate::replica::roll_jitter::JITTER,
