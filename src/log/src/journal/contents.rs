@@ -55,11 +55,12 @@ pub(super) struct Contents {
 
 impl Contents {
     /// `None` where the directory has no journal. Beside that of level 5, another one can only be
-    /// from a later run of an earlier release, and so comes second.
+    /// from a later run of an earlier release. That one comes first, because a replay never
+    /// displaces a batch.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let mut scans = scan_files(directory, LEVEL_5_NAMES)?;
+        let mut scans = scan_files(directory, NAMES)?;
         if scans.is_empty() {
-            scans = scan_files(directory, NAMES)?;
+            scans = scan_files(directory, LEVEL_5_NAMES)?;
         }
         let Some(newest) = scans.last().map(Scan::turn) else {
             return Ok(None);

@@ -344,3 +344,34 @@ fn the_ranges_of_a_deleted_partition_do_not_make_a_directory_a_copy() {
         assert_eq!(records(crashed.path()), wanted);
     }
 }
+
+#[test]
+fn a_journal_of_level_5_displaces_no_batch_that_an_earlier_release_has_acknowledged_since() {
+    let Crashed {
+        directory, logs, ..
+    } = Crashed::with(|journal| journal.set_level_5(true).unwrap());
+    let path = directory.path();
+    let file = File::options().write(true).open(segment(path, 0)).unwrap();
+    let first_batch_bytes = file.metadata().unwrap().len() / BATCHES as u64;
+    drop(logs);
+    file.set_len(first_batch_bytes).unwrap();
+    // The earlier release does not know these names.
+    let rename = |from: &str, to: &str| {
+        let names = super::LEVEL_5_NAMES.iter();
+        let at = |name, suffix| path.join(format!("{name}{suffix}"));
+        let renamed = names.filter(|name| fs::rename(at(*name, from), at(*name, to)).is_ok());
+        assert!(renamed.count() > 0);
+    };
+    rename("", ".hidden");
+    let mut journal = FlushJournal::new(&LogDir::open(path, 1, None, 0).unwrap(), 1 << 20);
+    let mut log = open(&path.join("t-0"), 0, false).unwrap();
+    journal.flush(&log.view().segments).unwrap();
+    append(&mut log, batch(1, 777)).unwrap();
+    journal.flush(&log.to_flush().0).unwrap();
+    let acknowledged = fs::read(segment(path, 0)).unwrap();
+    file.set_len(first_batch_bytes).unwrap();
+    rename(".hidden", "");
+
+    replay(path).unwrap();
+    assert!(fs::read(segment(path, 0)).unwrap() == acknowledged);
+}
