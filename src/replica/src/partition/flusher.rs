@@ -30,6 +30,8 @@ const IDLE: Duration = Duration::from_millis(250);
 const POLL: Duration = Duration::from_millis(1);
 /// The pause before a postponed flush is requested again.
 const RETRY: Duration = Duration::from_millis(100);
+/// The time between attempts to rename the journal, each of which may delay a commit by [`RETRY`].
+const LEVEL_RETRY: Duration = Duration::from_secs(10);
 
 /// Flushes of segments in flight. The gathered flushes of a request's partitions are due together.
 const THREADS: PoolSize = PoolSize {
@@ -255,14 +257,19 @@ fn run(
     let mut group = ExpectedGroup::default();
     let mut gathering = Gathering::new(Instant::now());
     let mut has_level_5 = false;
+    let mut level_failed_at = None::<Instant>;
     // Only while write buffers may have bytes of that commit.
     let mut last_commit = None::<Instant>;
     loop {
         let has_waiting = gathering.has_waiting();
         let taken = requests.take(group, if has_waiting { POLL } else { IDLE });
         let is_level_5 = shared.has_level_5.load(Ordering::Acquire);
-        if has_level_5 != is_level_5 && disk.write(|| journal.set_level_5(is_level_5)).is_ok() {
-            has_level_5 = is_level_5;
+        if has_level_5 != is_level_5 && level_failed_at.is_none_or(|at| at.elapsed() >= LEVEL_RETRY)
+        {
+            match disk.write(|| journal.set_level_5(is_level_5)) {
+                Ok(()) => has_level_5 = is_level_5,
+                Err(_) => level_failed_at = Some(Instant::now()),
+            }
         }
         let (taken, limits) = match taken {
             Some(taken) if taken.is_empty() && !has_waiting => {
@@ -302,11 +309,10 @@ fn run(
         let committed = disk.flush(|| journal.commit(&segments));
         group = ExpectedGroup::after(batch.len() + requests.len(), began.elapsed());
         gathering.note_commit(began.elapsed());
-        batch.iter().for_each(|r| gathering.note_committed(r));
         last_commit = Some(began);
         drop(segments);
         match committed {
-            Ok(left) => finish(batch, left, pool),
+            Ok(left) => finish(batch, left, pool, &mut gathering),
             Err(error) => batch.into_iter().for_each(|r| r.report(Err(error))),
         }
     }
@@ -329,7 +335,12 @@ fn segments_of(batch: &mut [FlushRequest]) -> Vec<Arc<Segment>> {
 }
 
 /// Reports the requests of a commit, but for those whose flushes the journal has `left` to the pool.
-fn finish(batch: Vec<FlushRequest>, left: Vec<SegmentFlush>, pool: &ThreadPool<PoolJob>) {
+fn finish(
+    batch: Vec<FlushRequest>,
+    left: Vec<SegmentFlush>,
+    pool: &ThreadPool<PoolJob>,
+    gathering: &mut Gathering<FlushRequest>,
+) {
     let mut left: HashMap<_, _> = left
         .into_iter()
         .map(|flush| (Arc::as_ptr(flush.segment()), flush))
@@ -338,6 +349,7 @@ fn finish(batch: Vec<FlushRequest>, left: Vec<SegmentFlush>, pool: &ThreadPool<P
         let own = request.segments.iter().map(Arc::as_ptr);
         let own: Vec<_> = own.filter_map(|segment| left.remove(&segment)).collect();
         if own.is_empty() {
+            gathering.note_committed(&request);
             request.report(Ok(()));
         } else {
             pool.push(request.partition.topic_id, (request, own));

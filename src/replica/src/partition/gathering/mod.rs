@@ -161,7 +161,8 @@ impl<Request: Unflushed> Gathering<Request> {
             let bytes = request.bytes().filter(|bytes| *bytes >= MIN_BYTES);
             if let Some(bytes) = bytes.filter(|bytes| *bytes < BYPASS_BYTES && request.may_wait()) {
                 let (id, partition) = request.partition();
-                if let Some(topic) = self.topics.get_mut(&id) {
+                let topic = self.topics.get_mut(&id);
+                if let Some(topic) = topic.filter(|topic| !topic.pauses(partition, now)) {
                     topic.hold(request, now);
                     continue;
                 }

@@ -43,7 +43,7 @@ impl Unflushed for Log {
     }
 }
 
-/// Writes its own topic. Each request has a batch for every partition.
+/// Each request has a batch for every partition of the producer.
 struct Producer {
     logs: Vec<Log>,
     batch: u64,
@@ -171,7 +171,7 @@ impl Directory {
         let journaled = routes.journal.into_iter().map(|log| (log, true));
         for (log, is_journaled) in journaled.chain(routes.segments.into_iter().map(|l| (l, false)))
         {
-            let is_own = |p: &&mut Producer| p.logs[0].0.topic == log.0.topic;
+            let is_own = |p: &&mut Producer| p.logs.iter().any(|own| Rc::ptr_eq(&own.0, &log.0));
             let totals = &mut self.producers.iter_mut().find(is_own).unwrap().totals;
             let bytes = log.bytes().unwrap();
             totals.journaled += if is_journaled { bytes } else { 0 };
@@ -259,6 +259,18 @@ fn no_flush_waits_below_the_rate_on_a_disk_with_bandwidth_to_spare_or_with_the_s
 fn a_producer_that_waits_for_each_response_is_never_tried() {
     let [totals] = Directory::new([Producer::new(1, 8, 1)]).run(5000);
     assert_eq!((totals.delayed, totals.bypassed), (0, 0));
+}
+
+#[test]
+fn a_producer_that_waits_for_each_response_seldom_waits_beside_a_busy_one_of_its_topic() {
+    let mut waiting = Producer::new(1, 9, 1);
+    waiting.logs.drain(..8);
+    let [busy, waiting] = Directory::new([Producer::new(1, 8, 5), waiting]).run(30_000);
+    assert!(busy.bypassed > 20 * busy.journaled, "{busy:?}");
+    assert!(
+        waiting.delayed <= 6 && waiting.flushes > 10_000,
+        "{waiting:?}"
+    );
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! also begin when the appends stop. If most are then too small to bypass the journal, the wait has only
 //! added latency, and the topic returns to the journal for a growing time.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::{BYPASS_BYTES, GRACE, Unflushed};
@@ -16,6 +17,8 @@ const SILENCE: Duration = Duration::from_millis(12);
 const LOW_GOAL_TIME: Duration = Duration::from_secs(10);
 /// The wait must pay in one of the first two windows.
 const TRIAL: Duration = Duration::from_millis(625);
+/// After so many waits in a row without an append, a partition's flushes pause for [`FIRST_PAUSE`].
+const MAX_FUTILE_WAITS: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
@@ -40,7 +43,15 @@ impl Pause {
 struct Waiting<Request> {
     request: Request,
     since: Instant,
+    first_bytes: u64,
     bytes: u64,
+}
+
+/// A partition's latest waits, which have lasted the longest time and added nothing. Its producer
+/// waits for each response, while other producers keep the topic from falling silent.
+struct FutileWaits {
+    count: u32,
+    last: Instant,
 }
 
 /// The bytes of a window's flushes.
@@ -54,6 +65,7 @@ struct Released {
 
 pub(super) struct GatheredTopic<Request> {
     waiting: Vec<Waiting<Request>>,
+    futile: HashMap<i32, FutileWaits>,
     /// The last append to a partition that waits.
     appended_at: Instant,
     released: Released,
@@ -67,6 +79,7 @@ impl<Request: Unflushed> GatheredTopic<Request> {
     pub fn new(now: Instant) -> Self {
         Self {
             waiting: Vec::new(),
+            futile: HashMap::new(),
             appended_at: now,
             released: Released::default(),
             low_goal: None,
@@ -79,8 +92,16 @@ impl<Request: Unflushed> GatheredTopic<Request> {
         !self.waiting.is_empty()
     }
 
+    pub fn pauses(&self, partition: i32, now: Instant) -> bool {
+        self.futile.get(&partition).is_some_and(|waits| {
+            waits.count >= MAX_FUTILE_WAITS
+                && now.saturating_duration_since(waits.last) < FIRST_PAUSE
+        })
+    }
+
     pub fn hold(&mut self, request: Request, now: Instant) {
         self.waiting.push(Waiting {
+            first_bytes: request.bytes().unwrap_or(0),
             request,
             since: now,
             bytes: 0,
@@ -103,7 +124,17 @@ impl<Request: Unflushed> GatheredTopic<Request> {
                 || !(1..goal).contains(&waiting.bytes)
                 || now.saturating_duration_since(waiting.since) >= max_wait
         };
-        for Waiting { request, bytes, .. } in self.waiting.extract_if(.., is_due) {
+        for waiting in self.waiting.extract_if(.., is_due) {
+            let Waiting { request, bytes, .. } = waiting;
+            let (_, partition) = request.partition();
+            if bytes > waiting.first_bytes {
+                self.futile.remove(&partition);
+            } else if now.saturating_duration_since(waiting.since) >= max_wait {
+                let before = self.futile.get(&partition).map_or(0, |waits| waits.count);
+                let count = before.saturating_add(1);
+                self.futile
+                    .insert(partition, FutileWaits { count, last: now });
+            }
             self.released.all += bytes;
             self.released.large += if bytes >= BYPASS_BYTES { bytes } else { 0 };
             self.released.largest = self.released.largest.max(bytes);
