@@ -46,7 +46,8 @@ impl Worker<'_> {
             let before = self.run.model().before(topic);
             let (mut found, mut records) = self.client.search(&request)?;
             if found["logs"][0]["start"].as_i64() < Some(before.log_start_offset) {
-                // Unlike the model's client, a broker whose metadata lag names no newer leader epoch.
+                // Unlike the model's client, a broker with outdated metadata names no newer leader epoch.
+                self.run.count("(console pages from a replaced leader)");
                 std::thread::sleep(LEADER_LEASE);
                 (found, records) = self.client.search(&request)?;
             }
