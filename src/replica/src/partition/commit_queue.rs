@@ -4,7 +4,8 @@
 //! Appends arrive in groups: the partitions of one request, or the next requests of the producers
 //! that a commit has just acknowledged. A commit that begins with the first of a group makes the
 //! others wait for two flushes. So a commit waits briefly for as many requests as were in flight
-//! before. With one request in flight, a commit never waits.
+//! before. With one request in flight, a commit never waits. Nor does one on a fast disk, where a
+//! commit that overlaps the next requests gains more than a shared one.
 
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ use strandline_types::sync::{Condvar, Mutex, MutexGuard};
 
 /// A slow commit does not make the next one wait longer than this.
 const MAX_LINGER: Duration = Duration::from_millis(1);
+
+/// After a faster commit, the next one does not wait.
+const MIN_COMMIT_TIME: Duration = Duration::from_micros(500);
 
 /// The group that the next commit waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,6 +27,9 @@ pub(super) struct ExpectedGroup {
 impl ExpectedGroup {
     /// After a commit that took `duration`, with `requests` in it or in the queue.
     pub fn after(requests: usize, duration: Duration) -> Self {
+        if duration < MIN_COMMIT_TIME {
+            return Self::default();
+        }
         Self {
             requests,
             linger: MAX_LINGER.min(duration / 2),
@@ -134,12 +141,13 @@ mod tests {
     #[test]
     fn a_group_that_stays_incomplete_is_committed_after_half_a_flush() {
         let after = |micros| ExpectedGroup::after(5, Duration::from_micros(micros));
-        assert_eq!(after(300).linger, Duration::from_micros(150));
+        assert_eq!(after(300), ExpectedGroup::default());
+        assert_eq!(after(600).linger, Duration::from_micros(300));
         assert_eq!(after(9_000_000).linger, MAX_LINGER);
         let queue = CommitQueue::new();
-        assert_eq!(queue.take(after(300), Duration::ZERO), Some(Vec::new()));
+        assert_eq!(queue.take(after(600), Duration::ZERO), Some(Vec::new()));
         queue.push(1);
-        assert_eq!(queue.take(after(300), NEVER), Some(vec![1]));
+        assert_eq!(queue.take(after(600), NEVER), Some(vec![1]));
     }
 
     #[test]
