@@ -142,8 +142,8 @@ async fn no_deleted_record_comes_back_after_a_kill_and_none_is_left_after_a_stop
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_deleted_records_of_an_idle_partition_leave_when_a_setting_no_longer_allows_them() {
-    let mut stream = Stream::new().await;
     const MAX_AGE: &str = "strandline.log.dir.recycling.ms";
+    let mut stream = Stream::new().await;
     let changes = [
         (BROKER_RESOURCE, "", MAX_AGE, ["0", "3600000"]),
         (BROKER_RESOURCE, "", MAX_AGE, ["500", "3600000"]),

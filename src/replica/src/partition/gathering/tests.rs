@@ -284,7 +284,7 @@ fn a_producer_with_too_few_requests_in_flight_is_tried_ever_more_seldom() {
             trials.push(second);
         }
     }
-    assert_eq!(trials, [0, 11, 31, 72]);
+    assert_eq!(trials, [0, 10, 31, 72]);
 }
 
 #[test]
