@@ -33,6 +33,7 @@ mod error;
 mod file_systems;
 mod first_segment;
 mod flush;
+mod flushed_pages;
 mod freeing;
 mod header_walk;
 mod index;
@@ -88,6 +89,8 @@ pub use first_segment::RemovedSegments;
 #[doc(hidden)]
 pub use flush::flush_logs;
 pub use flush::{SegmentFlush, flush_segments};
+#[doc(hidden)]
+pub use flushed_pages::FlushedPages;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};
 pub use journal::{FlushJournal, check_moved_partitions};
 pub use log_dir::{DiskSpace, LogDir, LogDirError, check_identity, identify, lock_directory};

@@ -100,6 +100,7 @@ const VARIED_SETTINGS: &[(&str, &[&str])] = &[
         "strandline.log.dir.gathering.min.bytes.per.second",
         &["0", "0", "33554432"],
     ),
+    ("strandline.log.dir.follower.cache.bytes", &["0", "-1"]),
     ("strandline.remote.cache.memory.bytes", &["0", "268435456"]),
     ("strandline.relay.timeout.ms", &["100", "1000"]),
     ("strandline.relay.memory.bytes", &["1048576", "134217728"]),

@@ -10,7 +10,7 @@ use strandline_metadata::config::keys;
 use strandline_metadata::controller::ControllerContext;
 use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION, TRANSACTION_VERSION};
 use strandline_metadata::{ClusterImage, PartitionImage, TopicImage};
-use strandline_node::config::reserve_bytes;
+use strandline_node::config::{HotConfig, reserve_bytes};
 use strandline_node::limits::quotas::QuotaWindows;
 use strandline_node::security::node_config;
 use strandline_replica::ReplicaFetchers;
@@ -96,6 +96,13 @@ impl MetadataPublisher {
             config.number_of(keys::STRANDLINE_LOG_DIR_GATHERING_MS) as u64,
             config.number_of(keys::STRANDLINE_LOG_DIR_GATHERING_MIN_BYTES_PER_SECOND) as u64,
         );
+        let cache_bytes = config.number_of(keys::STRANDLINE_LOG_DIR_FOLLOWER_CACHE_BYTES);
+        // With a replica selector, consumers read from followers too.
+        let serves_followers = HotConfig::of(&config).prefers_near_replicas;
+        let cache_bytes = u64::try_from(cache_bytes)
+            .ok()
+            .filter(|_| !serves_followers);
+        partitions.log_dirs.set_follower_cache_bytes(cache_bytes);
         let is_first = partitions.applied_index() == 0;
         let table = partitions.table();
         partitions

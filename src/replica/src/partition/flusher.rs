@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use strandline_log::{FlushJournal, LogError, Segment, SegmentFlush};
+use strandline_log::{FlushJournal, FlushedPages, LogError, Segment, SegmentFlush};
 use strandline_node::telemetry::latencies::Latencies;
 use strandline_replication::machine::{Flush, FlushResult};
 use strandline_types::sync::Mutex;
@@ -46,6 +46,8 @@ pub(super) struct SharedState {
     pub has_level_3: AtomicBool,
     pub has_level_5: AtomicBool,
     pub gathering: Mutex<GatheringLimits>,
+    /// The newest bytes of a follower's segment that stay in the page cache. `None` keeps all.
+    pub follower_cache_bytes: Mutex<Option<u64>>,
     /// The flushes that have waited for further appends.
     pub gathered: AtomicU64,
 }
@@ -160,12 +162,8 @@ impl Flusher {
         };
         let pool = ThreadPool::start("flush", THREADS, {
             let disk = disk.clone();
-            move |(mut request, flushes): PoolJob| {
-                for flush in &flushes {
-                    FlushRequest::extend(&mut request.flush, flush.segment());
-                }
-                request.report(disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run)));
-            }
+            let shared = shared.clone();
+            move |job| flush_segments(job, &disk, &shared)
         })?;
         let requests = Arc::new(CommitQueue::new());
         let thread = std::thread::Builder::new()
@@ -244,6 +242,25 @@ impl Disk {
                 NotFlushed::Failed
             }
         })
+    }
+}
+
+/// Runs on a thread of the pool.
+fn flush_segments((mut request, flushes): PoolJob, disk: &Disk, shared: &SharedState) {
+    let kept_bytes = *shared.follower_cache_bytes.lock();
+    // The log cleaner reads every replica.
+    let has_readers =
+        || request.partition.is_leader() || request.partition.config().cleanup_policy.compact;
+    let kept_bytes = kept_bytes.filter(|_| !has_readers());
+    let mut pages = Vec::new();
+    for flush in &flushes {
+        FlushRequest::extend(&mut request.flush, flush.segment());
+        pages.extend(kept_bytes.and_then(|bytes| flush.pages_before(bytes)));
+    }
+    let flushed = disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run));
+    request.report(flushed);
+    if flushed.is_ok() {
+        pages.into_iter().for_each(FlushedPages::evict);
     }
 }
 

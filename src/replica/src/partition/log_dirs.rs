@@ -131,6 +131,12 @@ impl LogDirs {
         };
     }
 
+    /// Lets followers drop all but so many of their flushed bytes from the page cache.
+    #[doc(hidden)]
+    pub fn set_follower_cache_bytes(&self, bytes: Option<u64>) {
+        *self.shared.follower_cache_bytes.lock() = bytes;
+    }
+
     /// The flushes that have waited for further appends.
     #[doc(hidden)]
     pub fn gathered_flushes(&self) -> u64 {
