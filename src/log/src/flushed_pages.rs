@@ -36,18 +36,17 @@ impl FlushedPages {
         if let Ok(file) = self.segment.file() {
             // After an error, the kernel evicts the pages when it needs memory.
             let _ = strandline_platform::evict(&file, 0, Some(self.end));
+            // An upload may load the pages again, and checks nothing.
+            self.segment.forget_checks();
         }
     }
 }
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::io::IoSliceMut;
-
-    use rustix::io::{ReadWriteFlags, preadv2};
-
     use super::*;
     use crate::scenario_tests::{append, batch};
+    use crate::segment::is_cached;
     use crate::{LogConfig, OpenOptions, PartitionLog};
 
     #[test]
@@ -75,13 +74,12 @@ mod tests {
         );
 
         let file = segment.file().unwrap();
-        let is_cached = |position| {
-            let mut byte = [0];
-            let pieces = &mut [IoSliceMut::new(&mut byte)];
-            preadv2(&*file, pieces, position, ReadWriteFlags::NOWAIT).is_ok()
-        };
-        assert!(is_cached(STEP_BYTES));
-        assert!(!is_cached(0));
+        assert!(is_cached(&*file, STEP_BYTES, 1));
+        assert!(!is_cached(&*file, 0, 1));
         assert!(std::fs::read(&segment.log_path).unwrap() == written);
+        assert!(
+            !segment.checked.cover(0, 1),
+            "these bytes come from the disk"
+        );
     }
 }
