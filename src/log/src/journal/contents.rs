@@ -58,10 +58,14 @@ impl Contents {
     /// from a later run of an earlier release. That one comes first, because a replay never
     /// displaces a batch.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
-        let mut scans = scan_files(directory, NAMES)?;
-        if scans.is_empty() {
-            scans = scan_files(directory, LEVEL_5_NAMES)?;
+        match Self::read_named(directory, NAMES)? {
+            None => Self::read_named(directory, LEVEL_5_NAMES),
+            found => Ok(found),
         }
+    }
+
+    pub fn read_named(directory: &Path, names: [&'static str; 2]) -> io::Result<Option<Self>> {
+        let scans = scan_files(directory, names)?;
         let Some(newest) = scans.last().map(Scan::turn) else {
             return Ok(None);
         };

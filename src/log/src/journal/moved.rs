@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use super::contents::Contents;
 use super::name::partition_name;
+use super::{LEVEL_5_NAMES, NAMES};
 use crate::checkpoint::read_offset_checkpoint;
 use crate::durability::FileId;
 use crate::log_dir::{LogDirError, RECOVERY_POINTS};
@@ -26,7 +27,10 @@ pub fn check_moved_partitions(log_dirs: &[PathBuf]) -> Result<(), LogDirError> {
     for directory in log_dirs {
         // If the disk hangs, this is the last line of the log.
         tracing::info!(directory = %directory.display(), "reading the flush journal of the log directory");
-        if let Some(moved) = moved_from(directory, log_dirs) {
+        let read = |names| Contents::read_named(directory, names).ok()?;
+        let mut journals = [NAMES, LEVEL_5_NAMES].into_iter().filter_map(read);
+        if let Some(moved) = journals.find_map(|journal| moved_from(directory, &journal, log_dirs))
+        {
             let source = io::Error::other(format!(
                 "its flush journal has the newest records of {}; nothing was changed. Move that \
                  directory back, and start and stop the broker before you move it again",
@@ -39,8 +43,7 @@ pub fn check_moved_partitions(log_dirs: &[PathBuf]) -> Result<(), LogDirError> {
     Ok(())
 }
 
-fn moved_from(directory: &Path, log_dirs: &[PathBuf]) -> Option<PathBuf> {
-    let journal = Contents::read(directory).ok()??;
+fn moved_from(directory: &Path, journal: &Contents, log_dirs: &[PathBuf]) -> Option<PathBuf> {
     // The checkpoint forgets a partition that the broker itself removes or moves, and may not know a new one yet.
     let points = read_offset_checkpoint(&directory.join(RECOVERY_POINTS)).unwrap_or_default();
     let expected: HashSet<_> = points.keys().map(ToString::to_string).collect();

@@ -115,6 +115,7 @@ fn restore(
         .write(true)
         .open(&segment.path)?;
     let (mut missing, mut dirty_until) = (0, 0);
+    let mut written_until = 0;
     for range in ranges {
         // A range begins where the segment was durable. The file is shorter only if it was truncated since.
         if range.position > file.metadata()?.len() {
@@ -124,7 +125,15 @@ fn restore(
         let length = bytes.len();
         // A block whose write has failed may be unreadable until it is written.
         let found = read_up_to(&file, range.position, length).ok();
-        if found.is_some() {
+        if let Some(found) = &found {
+            let may_displace = range.position != written_until && !bytes.starts_with(found);
+            if may_displace
+                && segment
+                    .has_batch_across(&file, range.position)
+                    .unwrap_or(false)
+            {
+                break;
+            }
             bytes.truncate(current_bytes(&file, range.position, &bytes, end_offset)?);
             let end = range.position.saturating_add(bytes.len() as u64);
             if end > dirty_until {
@@ -135,6 +144,7 @@ fn restore(
             missing += bytes.len() as u64;
         }
         file.write_all_at(&bytes, range.position)?;
+        written_until = range.end();
         if bytes.len() < length {
             break;
         }

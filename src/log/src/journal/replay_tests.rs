@@ -375,3 +375,42 @@ fn a_journal_of_level_5_displaces_no_batch_that_an_earlier_release_has_acknowled
     replay(path).unwrap();
     assert!(fs::read(segment(path, 0)).unwrap() == acknowledged);
 }
+
+#[test]
+fn a_range_is_not_written_into_the_middle_of_a_later_batch() {
+    let Crashed {
+        directory, logs, ..
+    } = Crashed::with(|journal| journal.set_level_5(true).unwrap());
+    let path = directory.path();
+    drop(logs);
+    // A release that does not know this journal truncates the segment, and appends other batches.
+    let file = File::options().write(true).open(segment(path, 0)).unwrap();
+    file.set_len(0).unwrap();
+    let mut log = open(&path.join("t-0"), 0, false).unwrap();
+    for number in 0..8 {
+        append(&mut log, batch(10, number)).unwrap();
+    }
+    drop(log);
+    let acknowledged = fs::read(segment(path, 0)).unwrap();
+    replay(path).unwrap();
+    assert!(fs::read(segment(path, 0)).unwrap() == acknowledged);
+
+    let batch_bytes = acknowledged.len() as u64 / 8;
+    let files = super::segment_file::segment_files(path).unwrap();
+    let found = files
+        .iter()
+        .find(|file| file.path == segment(path, 0))
+        .unwrap();
+    let file = File::open(&found.path).unwrap();
+    let entry = |offset: u64, position: u64| (offset << 32 | position).to_be_bytes();
+    for index in [
+        [entry(29, 2 * batch_bytes), entry(59, 5 * batch_bytes)],
+        [entry(29, 77), [0; 8]],
+    ] {
+        fs::write(found.path.with_extension("index"), index.concat()).unwrap();
+        for start in (0..8).map(|number| number * batch_bytes) {
+            assert!(!found.has_batch_across(&file, start).unwrap());
+            assert!(found.has_batch_across(&file, start + 1).unwrap());
+        }
+    }
+}

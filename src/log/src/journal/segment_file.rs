@@ -113,3 +113,38 @@ fn has_another(file: &File, position: u64, header: &BatchHeader) -> io::Result<b
     let batch = read_up_to(file, position, found.size())?;
     Ok(verify_crc(&found, &batch).is_ok())
 }
+
+impl SegmentFile {
+    /// Whether a whole batch begins before `position` and ends behind it. A range at that place is older
+    /// than a truncation that its journal does not know.
+    pub fn has_batch_across(&self, file: &File, position: u64) -> io::Result<bool> {
+        let mut start = self.indexed_batch_before(file, position);
+        while start < position
+            && let Some(header) = header_at(file, start)?
+        {
+            let end = start.saturating_add(header.size() as u64);
+            if end > position {
+                return Ok(verify_crc(&header, &read_up_to(file, start, header.size())?).is_ok());
+            }
+            start = end;
+        }
+        Ok(false)
+    }
+
+    /// After a crash the index may be missing or wrong, so an entry counts only if its batch is there.
+    fn indexed_batch_before(&self, file: &File, position: u64) -> u64 {
+        let index = fs::read(self.path.with_extension("index")).unwrap_or_default();
+        let entries = index.as_chunks::<8>().0.iter().rev();
+        let mut starts = entries.filter_map(|entry| {
+            let entry = u64::from_be_bytes(*entry);
+            let offset = self.base_offset.saturating_add((entry >> 32) as Offset);
+            let start =
+                Some(entry & u64::from(u32::MAX)).filter(|start| (1..=position).contains(start))?;
+            let header = header_at(file, start).ok()??;
+            (header.base_offset..header.end_offset())
+                .contains(&offset)
+                .then_some(start)
+        });
+        starts.next().unwrap_or(0)
+    }
+}
