@@ -55,7 +55,7 @@ pub(super) struct Contents {
 
 impl Contents {
     /// `None` where the directory has no journal. Beside that of level 5, another one can only be
-    /// from a later run of an earlier release. That one comes first, because a replay never
+    /// from a later run of an earlier release. Its ranges come first, because a replay never
     /// displaces a batch.
     pub fn read(directory: &Path) -> io::Result<Option<Self>> {
         match Self::read_named(directory, NAMES)? {
