@@ -189,6 +189,9 @@ async fn a_client_that_does_not_read_keeps_no_evicted_segment_on_the_disk() {
     .await;
     evict_on(&broker.address(), 1).await;
     wait_for_offset(&broker, "t", EARLIEST_LOCAL, 3000).await;
+    // This disk has space, so the file may stay as a spare. A full disk ends recycling in the same way.
+    let no_spares = "--alter --broker 1 --add-config strandline.log.dir.recycling.ms=0";
+    assert!(run_tool(&broker.address(), "kafka-configs", no_spares).await);
     eventually("the connection is closed", || async {
         let page = broker.http_get("/metrics").await;
         page.contains("cause=\"slow-reader\"} 1").then_some(())
