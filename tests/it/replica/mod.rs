@@ -6,6 +6,7 @@ mod corrupt_journal;
 mod corruption;
 pub(crate) mod directories;
 pub(crate) mod dying_directories;
+pub(crate) mod follower_cache;
 pub(crate) mod hot;
 mod linked_directories;
 pub(crate) mod log_dirs;

@@ -164,6 +164,7 @@ async fn a_setting_without_a_row_is_reported() {
         crate::bystander::GATHERING_SETTINGS.into(),
         vec![
             UNCLEAN,
+            crate::replica::follower_cache::SETTING,
             crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
             ("follower.fetch.last.tiered.offset.enable", "false"),
