@@ -169,6 +169,13 @@ impl TestBroker {
         all.map(ToString::to_string).collect()
     }
 
+    pub fn registry_address(&self) -> String {
+        self.running()
+            .registry_address()
+            .expect("the registry is on")
+            .to_string()
+    }
+
     /// `host:port` of the HTTP listener.
     pub fn http_address(&self) -> String {
         self.running()

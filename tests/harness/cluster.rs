@@ -356,6 +356,13 @@ impl TestCluster {
         address.to_string()
     }
 
+    pub fn registry_address(&self, id: i32) -> String {
+        self.running[&id]
+            .registry_address()
+            .expect("the registry is on")
+            .to_string()
+    }
+
     pub async fn http_get(&self, id: i32, path: &str) -> String {
         http_get(&self.http_address(id), path).await
     }

@@ -12,6 +12,7 @@ mod limits;
 mod link;
 mod network;
 mod recovery;
+mod registry;
 mod remote;
 mod replica;
 mod security;

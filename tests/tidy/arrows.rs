@@ -11,6 +11,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("replication", &["types"]),
     ("coordinator", &["types", "wire"]),
     ("decode", &["types", "wire", "coordinator"]),
+    ("registry", &["types", "decode"]),
     ("metadata", &["types"]),
     ("platform", &["types"]),
     ("net", &["types"]),
@@ -147,6 +148,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "cluster",
             "coordinator-runtime",
             "link",
+            "registry",
             "tiering",
         ],
     ),
@@ -169,6 +171,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "cluster",
             "coordinator-runtime",
             "link",
+            "registry",
             "api",
             "tiering",
         ],
@@ -184,7 +187,14 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that decide and cannot act: no threads, files, sockets, stores and no randomness of their own.
-const PURE: &[&str] = &["types", "wire", "replication", "coordinator", "metadata"];
+const PURE: &[&str] = &[
+    "types",
+    "wire",
+    "replication",
+    "coordinator",
+    "metadata",
+    "registry",
+];
 
 /// Crates that give I/O, a clock or randomness.
 const IMPURE: &[&str] = &[

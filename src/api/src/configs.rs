@@ -361,7 +361,7 @@ pub async fn incremental_alter_configs(
                 return alter_loggers(call, name, &changes, request.validate_only);
             }
             let resource = resource(call, kind, name)?;
-            refuse_changes(&resource, &changes)?;
+            refuse_changes(&call.image(), &resource, &changes)?;
             let command = Command::AlterConfigs { resource, changes };
             commit(call, request.validate_only, command).await
         };
@@ -397,7 +397,7 @@ pub async fn alter_configs(
         let replacing = async {
             form?;
             let resource = resource(call, kind, name)?;
-            refuse_replacement(&resource, &configs)?;
+            refuse_replacement(&call.image(), &resource, &configs)?;
             let command = Command::ReplaceConfigs { resource, configs };
             commit(call, request.validate_only, command).await
         };

@@ -2,12 +2,13 @@
 //!
 //! Kafka without an authorizer refuses Produce (except from the client id `__admin_client`) and DeleteRecords, and
 //! allows the rest. This broker refuses every request that changes which records an internal topic holds, or which
-//! group they belong to. Brokers write to these topics directly, not through the APIs.
+//! group they belong to. Brokers write to these topics directly, not through the APIs. The same holds for `_schemas`
+//! while the built-in registry has claimed it, but that topic may be tiered.
 
 use std::collections::BTreeMap;
 
-use strandline_metadata::ConfigResource;
 use strandline_metadata::controller::{ConfigChange, ConfigOperation};
+use strandline_metadata::{ClusterImage, ConfigResource};
 use strandline_types::is_internal_topic;
 use strandline_wire::ErrorCode;
 
@@ -22,8 +23,13 @@ pub enum Act {
 }
 
 /// Kafka's code and a text for a request that a client may not make of this topic.
-pub fn refuse(topic: &str, act: Act) -> Result<(), (ErrorCode, String)> {
-    if !is_internal_topic(topic) {
+pub fn refuse(image: &ClusterImage, topic: &str, act: Act) -> Result<(), (ErrorCode, String)> {
+    if act != Act::Create && image.is_claimed_by_registry(topic) {
+        let reason = format!(
+            "Only the built-in schema registry changes the topic {topic}; see `strandline registry release`"
+        );
+        return Err((ErrorCode::InvalidTopicException, reason));
+    } else if !is_internal_topic(topic) {
         return Ok(());
     }
     let reason = match act {
@@ -43,6 +49,7 @@ const REMOTE_STORAGE: &str = "remote.storage.enable";
 
 /// Refuses changes under which an internal topic would lose the newest record of a key.
 pub fn refuse_changes(
+    image: &ClusterImage,
     resource: &ConfigResource,
     changes: &[ConfigChange],
 ) -> Result<(), (ErrorCode, String)> {
@@ -60,7 +67,7 @@ pub fn refuse_changes(
             _ => false,
         };
         if harms {
-            refuse_config(resource, &change.key)?;
+            refuse_config(image, resource, &change.key)?;
         }
     }
     Ok(())
@@ -68,22 +75,30 @@ pub fn refuse_changes(
 
 /// The same check for a request that replaces all configurations of a resource.
 pub fn refuse_replacement(
+    image: &ClusterImage,
     resource: &ConfigResource,
     configs: &BTreeMap<String, String>,
 ) -> Result<(), (ErrorCode, String)> {
     let value = |key: &str| configs.get(key).map(String::as_str);
     if value(CLEANUP_POLICY) != Some("compact") {
-        refuse_config(resource, CLEANUP_POLICY)?;
+        refuse_config(image, resource, CLEANUP_POLICY)?;
     }
     if value(REMOTE_STORAGE) == Some("true") {
-        refuse_config(resource, REMOTE_STORAGE)?;
+        refuse_config(image, resource, REMOTE_STORAGE)?;
     }
     Ok(())
 }
 
-fn refuse_config(resource: &ConfigResource, key: &str) -> Result<(), (ErrorCode, String)> {
+fn refuse_config(
+    image: &ClusterImage,
+    resource: &ConfigResource,
+    key: &str,
+) -> Result<(), (ErrorCode, String)> {
     match resource {
-        ConfigResource::Topic(topic) if is_internal_topic(topic) => {
+        ConfigResource::Topic(topic)
+            if is_internal_topic(topic)
+                || key == CLEANUP_POLICY && image.is_claimed_by_registry(topic) =>
+        {
             let reason = format!(
                 "{key} of internal topic {topic} cannot be changed: it keeps the newest record of each key"
             );
@@ -113,7 +128,7 @@ mod tests {
                 "__transaction_state",
                 "__share_group_state",
             ] {
-                let code = refuse(topic, act).unwrap_err().0;
+                let code = refuse(&ClusterImage::default(), topic, act).unwrap_err().0;
                 assert_eq!(code, ErrorCode::InvalidTopicException, "{topic} {act:?}");
             }
             for topic in [
@@ -122,7 +137,11 @@ mod tests {
                 "_schemas",
                 "__remote_log_metadata",
             ] {
-                assert_eq!(refuse(topic, act), Ok(()), "{topic} {act:?}");
+                assert_eq!(
+                    refuse(&ClusterImage::default(), topic, act),
+                    Ok(()),
+                    "{topic} {act:?}"
+                );
             }
         }
     }
@@ -151,16 +170,27 @@ mod tests {
             let of = |topic: &str| ConfigResource::Topic(topic.to_owned());
             let what = format!("{change:?}");
             let changes = [change];
-            let internal = refuse_changes(&of("__consumer_offsets"), &changes);
+            let internal = refuse_changes(
+                &ClusterImage::default(),
+                &of("__consumer_offsets"),
+                &changes,
+            );
             assert_eq!(internal.is_ok(), allowed, "{what}");
-            assert_eq!(refuse_changes(&of("t"), &changes), Ok(()), "{what}");
+            assert_eq!(
+                refuse_changes(&ClusterImage::default(), &of("t"), &changes),
+                Ok(()),
+                "{what}"
+            );
         }
         let internal = ConfigResource::Topic("__consumer_offsets".into());
         let mut configs = BTreeMap::new();
-        assert!(refuse_replacement(&internal, &configs).is_err());
+        assert!(refuse_replacement(&ClusterImage::default(), &internal, &configs).is_err());
         configs.insert(CLEANUP_POLICY.into(), "compact".into());
-        assert_eq!(refuse_replacement(&internal, &configs), Ok(()));
+        assert_eq!(
+            refuse_replacement(&ClusterImage::default(), &internal, &configs),
+            Ok(())
+        );
         configs.insert(REMOTE_STORAGE.into(), "true".into());
-        assert!(refuse_replacement(&internal, &configs).is_err());
+        assert!(refuse_replacement(&ClusterImage::default(), &internal, &configs).is_err());
     }
 }

@@ -33,6 +33,8 @@ mod produce;
 mod quorum;
 mod quotas;
 mod records;
+#[doc(hidden)]
+pub mod registry;
 mod released;
 pub mod response;
 mod sasl;

@@ -74,7 +74,7 @@ async fn begin_deletion(
     offset: i64,
 ) -> Deletion {
     if let Some(name) = topic.name() {
-        refuse(name, Act::DeleteRecords).map_err(|(code, _)| code)?;
+        refuse(&call.image(), name, Act::DeleteRecords).map_err(|(code, _)| code)?;
     }
     let partition = find_led(call, topic, index)?;
     if !partition.config().cleanup_policy.delete {

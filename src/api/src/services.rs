@@ -51,6 +51,8 @@ pub struct Services {
     pub listeners: Arc<ListenerTable>,
     pub outbox: Outbox,
     pub traffic: Arc<Traffic>,
+    #[doc(hidden)]
+    pub registry: super::registry::SchemaRegistry,
 }
 
 impl Services {

@@ -126,7 +126,7 @@ async fn create_one(
     validate_only: bool,
 ) -> Result<CreatableTopicResult, Failure> {
     let name = topic.name;
-    refuse(&name, Act::Create)?;
+    refuse(&call.image(), &name, Act::Create)?;
     let mut configs = BTreeMap::new();
     for config in topic.configs {
         let Some(value) = config.value else {
@@ -228,7 +228,7 @@ pub async fn delete_topics(
                 return Err((ErrorCode::TopicDeletionDisabled, reason.into()));
             }
             mutations.check(STRICT_DELETE)?;
-            refuse(&topic.name, Act::Delete)?;
+            refuse(&call.image(), &topic.name, Act::Delete)?;
             call.submit(Command::DeleteTopic(topic.id), false).await?;
             mutations.count(topic.partitions.len() as i32);
             Ok(())
@@ -269,7 +269,7 @@ pub async fn create_partitions(
         };
         let creating = async {
             mutations.check(STRICT_CREATE_PARTITIONS)?;
-            refuse(&topic.name, Act::AddPartitions)?;
+            refuse(&call.image(), &topic.name, Act::AddPartitions)?;
             call.submit(command, request.validate_only).await?;
             if !request.validate_only {
                 mutations.count(topic.count - known as i32);

@@ -12,6 +12,7 @@ import { forgetLag, groupsView, groupView } from "./views/groups.js";
 import { linksView } from "./views/links.js";
 import { loginForm } from "./views/login.js";
 import { restoreView } from "./views/restore.js";
+import { schemaView, subjectsView, subjectView } from "./views/schemas.js";
 import { securityView } from "./views/security.js";
 import { topicView } from "./views/topic.js";
 import { topicsView } from "./views/topics.js";
@@ -25,6 +26,7 @@ const SECTIONS = [
   { label: "Brokers", views: { brokers: brokersView, broker: brokerView }, needsCluster: true },
   { label: "Topics", views: { topics: topicsView, topic: topicView } },
   { label: "Groups", views: { groups: groupsView, group: groupView } },
+  { label: "Schemas", views: { subjects: subjectsView, subject: subjectView, schema: schemaView } },
   { label: "Security", views: { security: securityView } },
   { label: "Cost", views: { cost: costView }, needsCluster: true },
   { label: "Restore points", views: { restore: restoreView }, needsCluster: true },

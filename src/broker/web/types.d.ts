@@ -28,7 +28,7 @@ interface Operations {
   search: [Search, SearchResult];
   produce: [NewRecord, { partition: number; offset: number }];
   send_again: [Resending, { partition: number; offset: number }];
-  list_groups: [ListQuery, Paged & Warned & { groups: GroupSummary[] }];
+  list_groups: [ListQuery & { sort?: string }, Paged & Warned & { groups: GroupSummary[] }];
   describe_group: [{ group: string; page: number; member_page: number }, GroupDetails];
   preview_reset: [{ group: string; topic: string; partition?: number; to: Seek }, { changes: OffsetChange[] }];
   reset_offsets: [{ group: string; topic: string; offsets: Record<number, number> }, Empty];
@@ -45,6 +45,11 @@ interface Operations {
   change_acls: [AclChange, Empty];
   describe_access: [{ principal: string; host?: string; name?: string; page: number }, Access];
   list_links: [Empty, { links: Link[] }];
+  list_subjects: [ListQuery, Paged & { has_registry: boolean; subjects: { subject: string; topic: string | null }[] }];
+  describe_subject: [{ subject: string; version?: number; against?: number }, Subject];
+  describe_schema: [{ id: string; subject: string }, { versions: { subject: string; version: number }[] }];
+  /** Whether the registry has a subject for the topic's keys, and one for its values. */
+  describe_topic_schemas: [{ topic: string }, { has_registry: boolean; key: boolean; value: boolean }];
   list_users: [ListQuery, Paged & Deniable & { users: ScramUser[] }];
   set_password: [{ user: string; password: string; is_new: boolean }, Empty];
   delete_user: [{ user: string }, Empty];
@@ -129,6 +134,8 @@ interface Topic {
   id: string;
   internal: boolean;
   tiered: boolean;
+  /** The link that writes a mirror. */
+  link: string | null;
   partitions: number;
   replication_factor: number;
   under_replicated: number;
@@ -177,7 +184,7 @@ interface Search {
   from?: Seek;
   ranges?: OffsetRange[];
   filter?: { pattern: string; regex: boolean; field?: string; path?: string; comparison: string };
-  formats: { key?: string; value?: string };
+  formats: { key?: string; value?: string; dates?: "numbers" | "text" };
   isolation: string;
   limit: number;
   max_bytes: number;
@@ -213,7 +220,7 @@ interface Excerpt {
   base64: string;
   size: number;
   /** `text` is JSON of `size` bytes, unless it is truncated. */
-  decoded?: { format: string; text: string; size: number; is_truncated: boolean };
+  decoded?: { format: string; text: string; size: number; is_truncated: boolean; schema_id?: string };
   /** The reason why `decoded` is missing or lacks a part. */
   problem?: string;
 }
@@ -228,8 +235,36 @@ interface KafkaRecord {
   header_count: number;
 }
 
-/** Key and value are Base64. */
-type NewRecord = { topic: string; partition?: number; key: string | null; value: string | null; headers: [string, string][] };
+/** Key and value are Base64. With a schema, they are JSON, which the broker encodes. */
+interface NewRecord {
+  topic: string;
+  partition?: number;
+  key: string | null;
+  value: string | null;
+  headers: [string, string][];
+  key_schema?: SchemaChoice;
+  value_schema?: SchemaChoice;
+}
+
+type SchemaChoice = { subject: string; version?: number; message?: string };
+
+interface SchemaVersion {
+  version: number;
+  id: number;
+  type: string;
+  text: string;
+  references: { name: string; subject: string; version: number }[];
+}
+
+interface Subject {
+  topic: string | null;
+  /** With the deleted ones. */
+  versions: number[];
+  live_versions: number[];
+  compatibility: string | null;
+  schema: SchemaVersion;
+  against: SchemaVersion | null;
+}
 
 interface Resending {
   topic: string;

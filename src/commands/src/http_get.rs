@@ -73,7 +73,7 @@ impl Pages {
     /// when the broker stops responding to probes. Any status but 200 is an error.
     pub async fn scan(&self, method: &str, address: &str, path: &str) -> Result<String, String> {
         tokio::select! {
-            response = self.send(method, address, path) => body_of_success(address, path, response?),
+            response = self.send(method, address, path, None) => body_of_success(address, path, response?),
             error = self.probe_until_silent(RESPONSE, address) => Err(error),
         }
     }
@@ -170,25 +170,38 @@ impl Pages {
             .query()
             .filter(|query| !query.is_empty())
             .map_or(route.to_owned(), |query| format!("{route}?{query}"));
-        let (status, body) = tokio::select! {
-            response = self.send(method, address, &path) => response?,
-            error = self.probe_until_silent(RESPONSE, address) => return Err(error),
+        let response = self.call_with_body(method, address, &path, None).await;
+        response.map_err(|failure| failure.stderr.unwrap_or_default())
+    }
+
+    /// For a JSON route. `path` includes the query.
+    pub(crate) async fn call_with_body<T: serde::de::DeserializeOwned>(
+        &self,
+        method: &str,
+        address: &str,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<T, Failure> {
+        let route = path.split_once('?').map_or(path, |(route, _)| route);
+        let response = tokio::select! {
+            response = self.send(method, address, path, body) => response,
+            error = self.probe_until_silent(RESPONSE, address) => Err(error),
         };
-        if status != 200
-            && let Ok(error) = serde_json::from_str::<serde_json::Value>(&body)
-            && let Some(reason) = error.get("reason").and_then(|reason| reason.as_str())
-        {
-            return Err(format!("{reason} (HTTP status {status} from the broker)"));
+        let (status, body) = response.map_err(Failure::stderr)?;
+        if let Some(reason) = text_field(&body, "reason").filter(|_| status != 200) {
+            return Err(Failure::stderr(format!(
+                "{reason} (HTTP status {status} from the broker)"
+            )));
         }
-        serde_json::from_str(&body_of_success(address, route, (status, body))?)
-            .map_err(|e| format!("{address}{route}: {e}"))
+        let body = body_of_success(address, route, (status, body)).map_err(Failure::stderr)?;
+        serde_json::from_str(&body).map_err(|e| Failure::stderr(format!("{address}{route}: {e}")))
     }
 
     async fn probe_until_silent(&self, limit: Duration, address: &str) -> String {
         loop {
             tokio::time::sleep(limit / 4).await;
             // A rejected probe proves nothing: the listener limits its connections.
-            let probe = self.send("GET", address, "/livez");
+            let probe = self.send("GET", address, "/livez", None);
             if tokio::time::timeout(limit, probe).await.is_err() {
                 return format!("{address}: no response within {limit:?}");
             }
@@ -207,11 +220,17 @@ impl Pages {
         address: &str,
         path: &str,
     ) -> Result<(u16, String), String> {
-        let response = tokio::time::timeout(limit, self.send(method, address, path)).await;
+        let response = tokio::time::timeout(limit, self.send(method, address, path, None)).await;
         response.map_err(|_| format!("{address}: no response within {limit:?}"))?
     }
 
-    async fn send(&self, method: &str, address: &str, path: &str) -> Result<(u16, String), String> {
+    async fn send(
+        &self,
+        method: &str,
+        address: &str,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<(u16, String), String> {
         let url = url(address, path)?;
         let own = client_options(self.command_config.as_deref(), "strandline")
             .map_err(|failure| failure.stderr.unwrap_or_default())?
@@ -266,7 +285,10 @@ impl Pages {
         let client = client.connect_timeout(CONNECT).tcp_keepalive(CONNECT);
         let client = client.build().map_err(failed)?;
         let method = Method::from_bytes(method.as_bytes()).map_err(|e| e.to_string())?;
-        let request = client.request(method, &url);
+        let mut request = client.request(method, &url);
+        if let Some(body) = body {
+            request = request.body(body);
+        }
         let request = match security.login().await.map_err(|e| format!("{url}: {e}"))? {
             None => request,
             Some((Mechanism::Bearer, login)) => request.bearer_auth(login.password.expose()),

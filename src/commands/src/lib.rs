@@ -108,6 +108,11 @@ enum Command {
         #[command(subcommand)]
         command: commands::link::LinkCommand,
     },
+    /// The built-in schema registry: its status, and migrations from and to other registries.
+    Registry {
+        #[command(subcommand)]
+        command: commands::registry::RegistryCommand,
+    },
     /// Help with bug reports.
     Debug {
         #[command(subcommand)]
@@ -462,6 +467,9 @@ async fn run(
             commands::connection::run(command).map_err(|failure| failure.stderr.unwrap_or_default())
         }
         Command::Link { command } => commands::link::run(command).await,
+        Command::Registry { command } => commands::registry::run(command)
+            .await
+            .map_err(|failure| failure.stderr.unwrap_or_default()),
         Command::Debug {
             command: DebugCommand::Bundle(arguments),
         } => commands::debug_bundle::run(arguments, version).await,

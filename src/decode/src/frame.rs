@@ -24,6 +24,17 @@ impl SchemaId {
     }
 }
 
+impl SchemaId {
+    /// The reverse of its `Display`.
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Option<Self> {
+        text.parse()
+            .map(Self::Number)
+            .or(text.parse().map(Self::Guid))
+            .ok()
+    }
+}
+
 impl fmt::Display for SchemaId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -5,7 +5,7 @@ use serde::de::IgnoredAny;
 use crate::avro::AvroSchema;
 use crate::output::Output;
 use crate::protobuf::ProtobufSchema;
-use crate::{DecodeError, Decoded, Frame};
+use crate::{Dates, DecodeError, Decoded, Frame, SchemaId};
 
 /// The libraries recurse along chains of named types, so the size of a schema bounds their depth.
 /// Only the pages that they touch take memory.
@@ -17,6 +17,18 @@ const DESCRIPTOR_POOL_BYTES: usize = 512 << 10;
 const MAX_NAME_BYTES: usize = 512;
 const MAX_BYTES_OF_NAMES: usize = 8 << 20;
 const COPIES_OF_A_NAME: usize = 3;
+
+/// Runs `work` on a thread whose stack suffices for any schema. Blocks.
+#[doc(hidden)]
+pub fn on_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, DecodeError> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+        let working = thread.spawn_scoped(scope, work).map_err(DecodeError::new)?;
+        working
+            .join()
+            .map_err(|_| DecodeError::new("the parser failed"))
+    })
+}
 
 pub struct Schema {
     kind: Kind,
@@ -81,15 +93,7 @@ impl Schema {
                 "the schema type {other} is unknown"
             ))),
         };
-        let kind = std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
-            let parsing = thread
-                .spawn_scoped(scope, parse)
-                .map_err(DecodeError::new)?;
-            parsing
-                .join()
-                .map_err(|_| DecodeError::new("the parser failed"))?
-        })?;
+        let kind = on_large_stack(parse)??;
         let parsed_bytes = text_bytes * MEMORY_PER_TEXT_BYTE + names.bytes() * COPIES_OF_A_NAME;
         Ok(Self { kind, parsed_bytes })
     }
@@ -112,10 +116,15 @@ impl Schema {
     }
 
     pub fn decode(&self, frame: &Frame<'_>) -> Result<Decoded, DecodeError> {
+        self.decode_with(frame, Dates::Numbers)
+    }
+
+    #[doc(hidden)]
+    pub fn decode_with(&self, frame: &Frame<'_>, dates: Dates) -> Result<Decoded, DecodeError> {
         let mut output = Output::default();
         let mut omission = None;
         match &self.kind {
-            Kind::Avro(schema) => schema.decode(frame.payload, &mut output)?,
+            Kind::Avro(schema) => schema.decode(frame.payload, dates, &mut output)?,
             Kind::Protobuf(schema) => omission = schema.decode(frame, &mut output)?,
             Kind::Json => {
                 serde_json::from_slice::<IgnoredAny>(frame.payload).map_err(DecodeError::new)?;
@@ -126,6 +135,30 @@ impl Schema {
             format: self.format(),
             text: output.into_text()?,
             omission,
+            schema: Some(frame.id),
         })
+    }
+
+    /// The bytes of a key or a value for the JSON that [`Self::decode_with`] returns. `message` names a
+    /// Protobuf message other than the first. JSON is not validated against a JSON Schema.
+    #[doc(hidden)]
+    pub fn encode(
+        &self,
+        id: SchemaId,
+        message: Option<&str>,
+        json: &[u8],
+    ) -> Result<Vec<u8>, DecodeError> {
+        let json: &serde_json::value::RawValue = serde_json::from_slice(json)
+            .map_err(|error| DecodeError::new(format!("the text is not JSON: {error}")))?;
+        let payload = match (&self.kind, message) {
+            (Kind::Protobuf(schema), _) => schema.encode(message, json.get())?,
+            (_, Some(_)) => return Err(DecodeError::new("only a Protobuf schema has messages")),
+            (Kind::Avro(schema), None) => schema.encode(json.get())?,
+            (Kind::Json, None) => json.get().into(),
+        };
+        let SchemaId::Number(id) = id else {
+            return Err(DecodeError::new("the schema has no numeric id"));
+        };
+        Ok([&[0][..], &id.to_be_bytes(), &payload].concat())
     }
 }

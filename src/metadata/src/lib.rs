@@ -22,6 +22,8 @@ mod producer_ids;
 pub mod quota;
 mod record;
 pub mod recovery;
+#[doc(hidden)]
+pub mod registry;
 mod released;
 mod remote_log_image;
 mod restored;

@@ -11,6 +11,7 @@ use crate::features::{LEVEL_4, LEVEL_5};
 use crate::link::{Link, LinkCommand, Mirror, Truncations};
 use crate::record::MetadataRecord;
 use crate::recovery::{Activity, IdleMark, UnsavedTopic};
+use crate::registry::RegistryCommand;
 use crate::{Eviction, StopLease};
 
 /// The frozen types have lower variant numbers.
@@ -98,6 +99,9 @@ pub enum CommandExtension {
     #[n(73)]
     #[doc(hidden)]
     EndStopLease(#[n(0)] StopLease),
+    #[n(74)]
+    #[doc(hidden)]
+    Registry(#[n(0)] Box<RegistryCommand>),
 }
 
 impl ClusterRecord {

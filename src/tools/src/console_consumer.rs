@@ -278,7 +278,11 @@ async fn consume(
         out.clear();
         let before = count;
         for one in &records {
-            if result.is_err() || given.max_messages.is_some_and(|max| count >= max) {
+            let is_done = given.max_messages.is_some_and(|max| count >= max);
+            if result.is_ok() && !is_done {
+                result = formatter.look_up_schemas(one).await.map_err(Failure::from);
+            }
+            if result.is_err() || is_done {
                 // A record that is not printed is not consumed.
                 consumer.consumed_until(&one.topic, one.partition, one.record.offset);
                 continue;

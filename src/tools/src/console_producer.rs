@@ -15,6 +15,7 @@ use crate::client_properties::ClientKind;
 use crate::client_settings;
 use crate::command::{Failure, Outcome, interrupted, parse, told};
 use crate::properties::Properties;
+use crate::schemas::{Part, READER_PROPERTIES, SchemaEncoder};
 use crate::text_input::{Lines, Separator};
 use crate::time::{log_stamp, now_ms};
 
@@ -69,7 +70,9 @@ pub(crate) struct Options {
     #[arg(long)]
     line_reader: Option<String>,
     /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
-    /// headers.key.separator, null.marker, ignore.error.
+    /// headers.key.separator, null.marker, ignore.error. With value.schema.subject, value.schema.version, value.schema.id or
+    /// value.schema.message, each value is JSON, and is encoded with a schema of the registry at schema.registry.url. The same
+    /// holds for key.schema.….
     #[arg(long, value_name = "NAME=VALUE")]
     reader_property: Vec<String>,
     /// A properties file for the reader.
@@ -104,7 +107,7 @@ struct LineReader {
 
 impl LineReader {
     fn new(properties: &Properties) -> Self {
-        properties.warn_of_others(&[
+        let own = [
             "parse.key",
             "key.separator",
             "parse.headers",
@@ -113,7 +116,8 @@ impl LineReader {
             "headers.key.separator",
             "null.marker",
             "ignore.error",
-        ]);
+        ];
+        properties.warn_of_others(&[own, READER_PROPERTIES].concat());
         let text = |key: &str, default: &str| properties.get(key).unwrap_or(default).to_owned();
         Self {
             topic: String::new(),
@@ -265,6 +269,21 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
     )?;
     let mut reader = LineReader::new(&reading);
     reader.topic.clone_from(&given.topic);
+    let keys = SchemaEncoder::of(&reading, &given.topic, Part::Key).await?;
+    let values = SchemaEncoder::of(&reading, &given.topic, Part::Value).await?;
+    if keys.is_none() && values.is_none() && reading.get("schema.registry.url").is_some() {
+        crate::command::warn(
+            "schema.registry.url has no effect without value.schema.subject, value.schema.version or value.schema.id",
+        );
+    }
+    let encode = |mut record: RecordToWrite| {
+        keys.iter()
+            .try_for_each(|keys| keys.encode(&mut record.key))?;
+        values
+            .iter()
+            .try_for_each(|values| values.encode(&mut record.value))?;
+        Ok::<_, crate::registry::RegistryFailure>(record)
+    };
     let bootstrap = given.bootstrap_server.as_deref();
     let cluster = client_settings::cluster(
         bootstrap,
@@ -294,7 +313,10 @@ pub async fn run(tool: &'static str, arguments: Vec<OsString>) -> Outcome {
         let Some(line) = next else { break };
         number += 1;
         let line = line.map_err(|e| format!("standard input, line {number}: {e}"));
-        let record = match line.and_then(|line| reader.parse(&line, number)) {
+        let record = line.and_then(|line| reader.parse(&line, number));
+        let record = match record
+            .and_then(|record| encode(record).map_err(|reason| format!("line {number}: {reason}")))
+        {
             Ok(record) => record,
             Err(reason) => {
                 producer.flush().await;

@@ -139,6 +139,11 @@ async fn consume(
         let mut kinds = Vec::new();
         let mut result = Ok(());
         for record in &records {
+            let lookup = formatter.look_up_schemas(&record.consumed).await;
+            result = lookup.map_err(|failure| failure.to_string());
+            if result.is_err() {
+                break;
+            }
             let epoch = Some(record.leader_epoch).filter(|epoch| *epoch >= 0);
             match formatter.write(
                 &record.consumed,

@@ -16,9 +16,12 @@ pub enum Deserializer {
     Float,
     Double,
     Uuid,
+    /// The formatter looks the record's schema up.
+    #[doc(hidden)]
+    Registry,
 }
 
-const CLASSES: [(&str, Deserializer); 11] = [
+const CLASSES: [(&str, Deserializer); 15] = [
     ("ByteArrayDeserializer", Deserializer::ByteArray),
     ("ByteBufferDeserializer", Deserializer::ByteArray),
     ("StringDeserializer", Deserializer::String),
@@ -30,6 +33,10 @@ const CLASSES: [(&str, Deserializer); 11] = [
     ("FloatDeserializer", Deserializer::Float),
     ("DoubleDeserializer", Deserializer::Double),
     ("UUIDDeserializer", Deserializer::Uuid),
+    ("registry", Deserializer::Registry),
+    ("KafkaAvroDeserializer", Deserializer::Registry),
+    ("KafkaProtobufDeserializer", Deserializer::Registry),
+    ("KafkaJsonSchemaDeserializer", Deserializer::Registry),
 ];
 
 impl Deserializer {
@@ -37,6 +44,10 @@ impl Deserializer {
         let name = class
             .trim()
             .trim_start_matches("org.apache.kafka.common.serialization.");
+        let confluent = name.strip_prefix("io.confluent.kafka.serializers.");
+        let name = confluent
+            .and_then(|name| name.rsplit('.').next())
+            .unwrap_or(name);
         let found = CLASSES.iter().find(|(known, _)| *known == name);
         found.map(|(_, deserializer)| *deserializer).ok_or_else(|| {
             format!(
@@ -49,6 +60,7 @@ impl Deserializer {
     pub fn show(self, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let text = match self {
             Self::ByteArray => return Ok(bytes.to_vec()),
+            Self::Registry => return Err("a header has no schema".into()),
             Self::String => String::from_utf8_lossy(bytes).into_owned(),
             Self::Bytes => escaped(bytes),
             Self::Boolean => match self.sized(bytes)? {

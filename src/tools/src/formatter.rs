@@ -8,6 +8,8 @@ use strandline_client::Consumed;
 use crate::command::Failure;
 use crate::deserializer::Deserializer;
 use crate::properties::Properties;
+use crate::registry::RegistryFailure;
+use crate::schemas::{Part, SchemaDecoder};
 use strandline_decode::internal::{InternalRecord, RecordKind};
 
 const PROPERTIES: [&str; 15] = [
@@ -32,7 +34,7 @@ const PROPERTIES: [&str; 15] = [
 pub(crate) struct FormatterOptions {
     /// The parts of a record to print: print.timestamp, print.key, print.offset, print.delivery, print.epoch,
     /// print.partition, print.headers, print.value, key.separator, line.separator, headers.separator, null.literal,
-    /// key.deserializer, value.deserializer, headers.deserializer.
+    /// key.deserializer, value.deserializer, headers.deserializer, schema.registry.url, basic.auth.user.info.
     #[arg(long, value_name = "NAME=VALUE")]
     formatter_property: Vec<String>,
     /// A properties file for the formatter.
@@ -44,10 +46,10 @@ pub(crate) struct FormatterOptions {
     /// The formatter: one of Kafka's class names.
     #[arg(long)]
     formatter: Option<String>,
-    /// One of Kafka's standard deserializers, for keys.
+    /// One of Kafka's standard deserializers for keys, or `registry`.
     #[arg(long)]
     key_deserializer: Option<String>,
-    /// One of Kafka's standard deserializers, for values.
+    /// One of Kafka's standard deserializers for values, or `registry` for Avro, Protobuf and JSON Schema.
     #[arg(long)]
     value_deserializer: Option<String>,
     /// Print shutdown_complete at the end, for system tests.
@@ -112,6 +114,7 @@ pub(crate) struct Formatter {
     keys: Deserializer,
     values: Deserializer,
     header_values: Deserializer,
+    schemas: Option<SchemaDecoder>,
     timestamp: bool,
     key: bool,
     offset: bool,
@@ -145,10 +148,21 @@ impl Formatter {
         };
         let bytes =
             |key: &str, default: &str| properties.get(key).unwrap_or(default).as_bytes().to_vec();
+        let keys = deserializer("key.deserializer")?;
+        let values = deserializer("value.deserializer")?;
+        let schemas = [keys, values]
+            .contains(&Deserializer::Registry)
+            .then(|| SchemaDecoder::new(properties));
+        if schemas.is_none() && properties.get("schema.registry.url").is_some() {
+            crate::command::warn(
+                "schema.registry.url has no effect without --value-deserializer registry",
+            );
+        }
         Ok(Self {
             style,
-            keys: deserializer("key.deserializer")?,
-            values: deserializer("value.deserializer")?,
+            keys,
+            values,
+            schemas: schemas.transpose()?,
             header_values: deserializer("headers.deserializer")?,
             timestamp: properties.is_true("print.timestamp"),
             key: properties.is_true("print.key"),
@@ -163,6 +177,23 @@ impl Formatter {
             headers_separator: bytes("headers.separator", ","),
             null: bytes("null.literal", "null"),
         })
+    }
+
+    /// Precedes [`Self::write`]. An error is no fault of the record, which must not be skipped.
+    pub async fn look_up_schemas(&self, consumed: &Consumed) -> Result<(), RegistryFailure> {
+        let Some(schemas) = &self.schemas else {
+            return Ok(());
+        };
+        schemas.trim();
+        for (part, is_printed, deserializer) in [
+            (Part::Key, self.key, self.keys),
+            (Part::Value, self.value, self.values),
+        ] {
+            if is_printed && deserializer == Deserializer::Registry {
+                schemas.look_up(consumed, part).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Only a share consumer knows a delivery count. An error names the record, and leaves `out` as it was.
@@ -228,11 +259,17 @@ impl Formatter {
         if self.headers {
             fields.push(self.headers_field(consumed)?);
         }
+        let show = |part, deserializer, bytes: Option<&[u8]>| match &self.schemas {
+            Some(schemas) if deserializer == Deserializer::Registry && bytes.is_some() => schemas
+                .show(consumed, part)
+                .map_err(|failure| failure.to_string()),
+            _ => self.show(deserializer, bytes),
+        };
         if self.key {
-            fields.push(self.show(self.keys, record.key.as_deref())?);
+            fields.push(show(Part::Key, self.keys, record.key.as_deref())?);
         }
         if self.value {
-            fields.push(self.show(self.values, record.value.as_deref())?);
+            fields.push(show(Part::Value, self.values, record.value.as_deref())?);
         }
         if !fields.is_empty() {
             out.extend(fields.join(&self.key_separator[..]));

@@ -45,8 +45,11 @@ mod properties;
 mod purpose;
 mod quotas;
 mod reassign;
+#[doc(hidden)]
+pub mod registry;
 mod replica_moves;
 mod reset_offsets;
+mod schemas;
 mod scram;
 mod share_groups;
 mod spelling;

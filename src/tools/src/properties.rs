@@ -230,11 +230,9 @@ impl Properties {
 
     /// Warns of the properties of a formatter or a reader that are not among `known`.
     pub fn warn_of_others(&self, known: &[&str]) {
-        for key in self
-            .values
-            .keys()
-            .filter(|key| !known.contains(&key.as_str()))
-        {
+        for key in self.values.keys().filter(|key| {
+            !known.contains(&key.as_str()) && !crate::registry::RegistryClient::reads(key)
+        }) {
             warn(&format!(
                 "{key} has no effect; the properties are {}",
                 known.join(", ")

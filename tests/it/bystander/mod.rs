@@ -21,6 +21,7 @@ mod links;
 mod long_requests;
 mod new_replicas;
 mod producer_ids;
+mod registry;
 mod request_memory;
 mod response_memory;
 mod slow_parts;

@@ -125,7 +125,7 @@ async fn a_record_is_decoded_or_keeps_its_bytes_and_gets_a_reason() {
             "not readable as Avro with schema 1",
         ),
         (framed(2, b"{"), "not readable as JSON Schema with schema 2"),
-        (framed(3, b"\0"), "schema 3: expected"),
+        (framed(3, b"\0"), "schema 3: line 1: expected"),
         (framed(4, b""), "schema 4: the response is longer"),
         (
             framed(5, b""),
@@ -182,7 +182,7 @@ async fn requests_to_the_registry_follow_the_schemas_and_not_the_records() {
         append(&broker, "t", &vec![framed(1, b"\x02a"); count]).await;
         let unknown: Vec<_> = (0..count).map(|n| framed(1000 + n as i32, b"")).collect();
         append(&broker, "unknown", &unknown).await;
-        for (topic, requests) in [("t", 2), ("t", 0), ("unknown", 100)] {
+        for (topic, requests) in [("t", 3), ("t", 0), ("unknown", 200)] {
             let query = json!({"topic": topic, "filter": {"pattern": "absent"}});
             assert_eq!(
                 browser.ok("search", search(query)).await["scanned_records"],
@@ -240,7 +240,10 @@ async fn a_registry_that_hangs_is_asked_once_and_known_schemas_still_decode() {
     );
     assert_eq!(
         registry.take_requests(),
-        ["/v7/schemas/ids/2", "/v7/schemas/ids/7"]
+        [
+            "/v7/schemas/ids/2?subject=t-value",
+            "/v7/schemas/ids/7?subject=t-value"
+        ]
     );
 }
 

@@ -270,3 +270,25 @@ async fn a_partition_without_a_committed_offset_counts_in_the_lag_and_in_its_met
         )
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sort_by_lag_covers_the_groups_of_all_pages() {
+    let broker = TestBroker::start(&[]).await;
+    append(&broker, "t", &vec![record(None, None, &[]); 100]).await;
+    let cluster = Cluster::new(&broker.address(), ClientOptions::default());
+    for number in 0..60 {
+        let offsets = [(("t".into(), 0), 100 - number)].into();
+        commit_offsets(&cluster, &format!("g{number:02}"), ("", -1), &offsets)
+            .await
+            .unwrap();
+    }
+    let found = Browser::at(broker.http_address())
+        .ok("list_groups", json!({"sort": "lag"}))
+        .await;
+    let lags = found["groups"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|group| group["lag"].as_i64().unwrap());
+    assert_eq!(lags.collect::<Vec<_>>(), (10..60).rev().collect::<Vec<_>>());
+}

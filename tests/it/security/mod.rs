@@ -16,6 +16,7 @@ mod pages;
 mod planted;
 mod published;
 mod quotas;
+mod registry;
 mod rights;
 mod rotation;
 mod routes;

@@ -76,6 +76,54 @@ flow("a malformed record, an unknown schema and a registry that is down give hex
   await expect(ui.rows("Records")).toHaveText([/hex00/, /hex00/, /hex00/]);
 });
 
+flow("the JSON of a record can be produced again, and its schema has a page", async ({ page, ui, cluster, role }) => {
+  const topic = `copy-${role}`;
+  cluster.tool("topics", `--create --topic ${topic}`);
+  await ui.logIn(cluster, "topic?name=avro&tab=records&from=earliest", [...reading("avro", topic), `Write --topic ${topic}`]);
+  await ui.click("Partition 0, offset 3");
+  const Value = await page.locator("pre.json").last().textContent();
+  await ui.press(page.getByRole("link", { name: /^Schema / }));
+  await expect(ui.rows("Subjects").first()).toContainText("avro-value");
+  await ui.sees('"name": "order_id"');
+  await ui.inspect("schema");
+
+  await ui.open(cluster, `topic?name=${topic}`);
+  await ui.click("Produce record");
+  await ui.enter({ Value, "Value encoding": "JSON, with a schema", "Value subject": "avro-value" });
+  await ui.click("Produce");
+  await expect(ui.rows("Records")).toHaveText([/Avro\{"order_id":9007199254740995/]);
+  // The topic has no subject of its own, so only its record tells.
+  await ui.click("Produce record");
+  await ui.enter({ Value });
+  await ui.click("Produce");
+  await ui.sees("Consumers that expect a schema fail at plain text");
+  expect(cluster.offsets(topic, "latest")).toEqual([1]);
+});
+
+test("the built-in registry shows the changes between versions, and its schema is suggested", async ({ page, ui, ownBroker }) => {
+  await ownBroker.start("--topic", "orders");
+  const url = /Schema registry: (\S+)/.exec(ownBroker.output)[1];
+  for (const names of [["item"], ["item", "note"]]) {
+    const schema = JSON.stringify({ type: "record", name: "Order", fields: names.map((name) => ({ name, type: "string", default: "" })) });
+    expect((await page.request.post(`${url}/subjects/orders-value/versions`, { data: { schema } })).ok()).toBe(true);
+  }
+  await ui.open(ownBroker, "subjects");
+  await ui.press(page.getByRole("link", { name: "orders-value" }));
+  await ui.sees("Changes from version 1 to version 2");
+  await expect(page.locator("ins").filter({ hasText: '"note"' })).toHaveCount(1);
+  await expect(page.locator("del")).toHaveCount(0);
+  await ui.inspect("subject");
+  await ui.open(ownBroker, "topic?name=orders");
+  await ui.click("Produce record");
+  await expect(page.getByLabel("Value subject")).toBeVisible();
+  await ui.enter({ Value: '{"item": "tea"}' });
+  await ui.click("Produce");
+  await ui.sees("note is missing");
+  await ui.enter({ "Value version": "1" });
+  await ui.click("Produce");
+  await expect(ui.rows("Records")).toHaveText([/Avro\{"item":"tea"\}/]);
+});
+
 flow("internal topics are decoded", async ({ ui, cluster, role }) => {
   cluster.commit(`audited-${role}`, "avro", 17);
   await ui.logIn(cluster, "topic?name=__consumer_offsets&tab=records", reading("__consumer_offsets"));
@@ -127,6 +175,8 @@ flow("an export has every match whole, and no cell is a formula", async ({ page,
   };
   const inert = ["'=1+1", "' @SUM(A1)", "'-2+3", "'+1", "a;'\"=cmd", "'＝1", "-5.5"];
   expect(cellsOf(",").map((row) => row[5])).toEqual(["value", ...inert, ...values.slice(formulas.length)]);
+  const changed = cellsOf(",").map((row) => row.at(-1));
+  expect(changed.slice(0, 9)).toEqual(["escaped", ...Array(6).fill("key value"), "key", "key"]);
   for (const delimiter of [",", ";"])
     expect(
       cellsOf(delimiter)

@@ -32,6 +32,7 @@ pub type NodeId = i32;
 const CLIENT_PORT: u16 = 18092;
 const CONTROLLER_PORT: u16 = 18093;
 const HTTP_PORT: u16 = 18094;
+const REGISTRY_PORT: u16 = 18095;
 const STORE_URL: &str = "s3://bucket/model~1";
 const LOG_DIRS: [&str; 2] = ["log-a", "log-b"];
 
@@ -217,6 +218,10 @@ impl Cluster {
         (self.host(node), HTTP_PORT).into()
     }
 
+    pub fn registry_address(&self, node: NodeId) -> SocketAddr {
+        (self.host(node), REGISTRY_PORT).into()
+    }
+
     pub fn log_dirs(&self, node: NodeId) -> [PathBuf; 2] {
         LOG_DIRS.map(|name| self.path(node, "").join(name))
     }
@@ -396,6 +401,7 @@ impl Cluster {
             format!("listeners={listener}://{host}:{CLIENT_PORT}{controller}"),
             format!("advertised.listeners={listener}://{host}:{CLIENT_PORT}"),
             format!("strandline.http.listener={host}:{HTTP_PORT}"),
+            format!("strandline.registry.listener={host}:{REGISTRY_PORT}"),
             format!("log.dirs={}", log_dirs.join(",")),
             format!(
                 "strandline.remote.cache.dir={}/cache",

@@ -13,6 +13,8 @@ pub const ERASED: TopicId = 1000 * LOGS;
 pub const MIRRORED: TopicId = 1001 * LOGS;
 /// The topic of an application that takes a producer id for each record.
 pub const FLOODED: TopicId = 1002 * LOGS;
+/// The topic whose records have schemas.
+pub const FRAMED: TopicId = 1003 * LOGS;
 
 /// The logs of a clone have the places of their sources, at a multiple of [`LOGS`].
 pub fn topic_of(log: TopicId) -> TopicId {

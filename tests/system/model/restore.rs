@@ -26,6 +26,7 @@ impl Worker<'_> {
                 .configure_brokers(&format!("strandline.remote.restore.point.{key}"), "600000")?;
         }
         self.client.take_restore_point()?;
+        self.register_unsaved_schemas()?;
         self.event("destroy all disks, and restore the restore point");
         run.cluster.kill(&nodes)?;
         let node = pick(&mut self.rng, &nodes);
@@ -57,6 +58,8 @@ impl Worker<'_> {
         run.in_parallel(auditors.collect(), |(mut auditor, topic)| {
             auditor.audit_topic(topic)
         });
+        self.audit_schemas()?;
+        self.register_unsaved_schemas()?;
         let committed = run.model().groups_and_topics();
         for (group, topic) in committed {
             self.check_committed_offset(&group, topic)?;

@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::history::History;
 use crate::layout::{FIRST_LOGS, LOGS, TOPICS, topic_of};
 use crate::model::{ClonedTopic, Model, TopicId};
-use crate::operations::{self, Role, Worker};
+use crate::operations::{self, Role, Schemas, Worker};
 use crate::options::Options;
 use crate::settings::{TopicProfile, TopicSettings};
 
@@ -54,6 +54,7 @@ pub struct Run {
     began: OnceLock<Instant>,
     duration: Duration,
     model: Mutex<Model>,
+    schemas: Mutex<Schemas>,
     operations: Mutex<BTreeMap<&'static str, usize>>,
     /// The first failure. Later ones follow from the end of the run.
     failure: OnceLock<Error>,
@@ -152,6 +153,7 @@ impl Run {
             began: OnceLock::new(),
             duration: Duration::from_secs(options.seconds),
             model: Mutex::new(Model::new(LOGS)),
+            schemas: Mutex::default(),
             operations: Mutex::default(),
             failure: OnceLock::new(),
         })
@@ -159,6 +161,10 @@ impl Run {
 
     pub fn model(&self) -> MutexGuard<'_, Model> {
         self.model.lock().unwrap()
+    }
+
+    pub fn schemas(&self) -> MutexGuard<'_, Schemas> {
+        self.schemas.lock().unwrap()
     }
 
     pub fn topic(&self, log: TopicId) -> &Topic {
@@ -280,6 +286,7 @@ impl Run {
             setup.create_erased_topic()?;
         }
         setup.create_flooded_topic()?;
+        setup.create_framed_topic()?;
         if self.source.is_some() {
             setup.create_link()?;
         }
@@ -307,6 +314,7 @@ impl Run {
         setup.retire_clones(0)?;
         setup.delete_flooded_topic()?;
         audit(self, rng)?;
+        setup.audit_schemas()?;
         if erases && !self.has_failed() {
             setup.audit_erasure()?;
         }

@@ -25,6 +25,8 @@ pub enum Rule {
     ShareRecordLost,
     DeadLetter,
     MirrorDiffers,
+    SchemaId,
+    SchemaLost,
     RevokedPassword,
     BrokerFailure,
     Liveness,

@@ -1,4 +1,4 @@
-//! A Kafka request together with the user who made it.
+//! A request together with the user who made it.
 
 use std::collections::HashMap;
 use std::io;
@@ -42,11 +42,16 @@ impl Envelope {
         }
     }
 
-    /// Takes the same path as a request from a listener.
-    pub async fn serve(self, handler: &RequestHandler) -> Result<Vec<u8>, ForwardError> {
+    pub fn open(self) -> Result<(Peer, Vec<u8>), ForwardError> {
         let mut peer = Peer::new(self.host.into(), self.listener.into());
         peer.principal = Principal::parse(&self.principal).ok_or(ForwardError::Principal)?;
-        let request = RequestFrame::decode(self.frame.into());
+        Ok((peer, self.frame))
+    }
+
+    /// Takes the same path as a request from a listener.
+    pub async fn serve(self, handler: &RequestHandler) -> Result<Vec<u8>, ForwardError> {
+        let (peer, frame) = self.open()?;
+        let request = RequestFrame::decode(frame.into());
         let request = request.map_err(|e| ForwardError::Rejected(e.to_string()))?;
         if request.api_key == ApiKey::Produce as i16 {
             handler.wait_for_quota(&peer, request.clone()).await;

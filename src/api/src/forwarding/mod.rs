@@ -1,4 +1,4 @@
-//! The console's requests between brokers.
+//! The requests of the console and of the schema registry between brokers.
 //!
 //! A user's request travels in an envelope, as in KIP-590, and the broker that serves it applies the
 //! user's ACLs and quotas. Only a ticket is sent: the receiver collects the envelope from the
@@ -44,6 +44,12 @@ pub enum ForwardError {
     Io(#[from] std::io::Error),
 }
 
+pub(crate) struct Undelivered {
+    pub error: ForwardError,
+    /// Otherwise the request was not served, and never will be.
+    pub was_collected: bool,
+}
+
 #[derive(Encode, Decode)]
 pub(crate) enum ConsoleRequest {
     /// Collect an envelope from this broker, and serve it.
@@ -58,6 +64,9 @@ pub(crate) enum ConsoleRequest {
     /// Of one topic, or of all. From level 4 on.
     #[n(4)]
     Traffic(#[n(0)] Option<TopicId>),
+    /// As `Serve`, for a request to the schema registry.
+    #[n(5)]
+    ServeRegistry(#[n(0)] BrokerId, #[n(1)] Ticket),
 }
 
 #[derive(Encode, Decode)]
@@ -116,6 +125,33 @@ impl RequestHandler {
         }
     }
 
+    /// As [`Self::forward`], until `abandoned` ends.
+    pub(crate) async fn forward_to_registry(
+        &self,
+        broker: BrokerId,
+        peer: &Peer,
+        frame: &[u8],
+        limit: Duration,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<Vec<u8>, Undelivered> {
+        let posted = self.0.outbox.post(Envelope::new(peer, frame));
+        let request = ConsoleRequest::ServeRegistry(BrokerId(self.0.node.id()), posted.ticket);
+        let error = tokio::select! {
+            biased;
+            response = self.call(broker, request, limit) => match response {
+                Ok(ConsoleResponse::Served(frame)) => return Ok(frame),
+                Ok(_) => ForwardError::Unexpected,
+                Err(error) => error,
+            },
+            () = abandoned => ForwardError::Rejected(format!("broker {broker} is no longer the leader")),
+        };
+        let was_collected = self.0.outbox.take(posted.ticket).is_none();
+        Err(Undelivered {
+            error,
+            was_collected,
+        })
+    }
+
     pub async fn topic_sizes(
         &self,
         broker: BrokerId,
@@ -166,6 +202,16 @@ impl RequestHandler {
         response.map_err(|error| ForwardError::Broker(broker, error))
     }
 
+    async fn collect(&self, sender: BrokerId, ticket: Ticket) -> Result<Envelope, ForwardError> {
+        match self
+            .call(sender, ConsoleRequest::Collect(ticket), REPORT_TIMEOUT)
+            .await?
+        {
+            ConsoleResponse::Envelope(envelope) => Ok(envelope),
+            _ => Err(ForwardError::Unexpected),
+        }
+    }
+
     pub(crate) async fn serve_console(
         &self,
         request: ConsoleRequest,
@@ -179,15 +225,15 @@ impl RequestHandler {
             ..
         } = &*self.0;
         match request {
-            ConsoleRequest::Serve(sender, ticket) => match self
-                .call(sender, ConsoleRequest::Collect(ticket), REPORT_TIMEOUT)
-                .await?
-            {
-                ConsoleResponse::Envelope(envelope) => {
-                    envelope.serve(self).await.map(ConsoleResponse::Served)
-                }
-                _ => Err(ForwardError::Unexpected),
-            },
+            ConsoleRequest::Serve(sender, ticket) => {
+                let envelope = self.collect(sender, ticket).await?;
+                envelope.serve(self).await.map(ConsoleResponse::Served)
+            }
+            ConsoleRequest::ServeRegistry(sender, ticket) => {
+                let (peer, frame) = self.collect(sender, ticket).await?.open()?;
+                let serving = crate::registry::serve_encoded(self, peer, &frame);
+                Ok(ConsoleResponse::Served(Box::pin(serving).await))
+            }
             ConsoleRequest::Collect(ticket) => {
                 let envelope = outbox.take(ticket).ok_or(ForwardError::Collected)?;
                 Ok(ConsoleResponse::Envelope(envelope))

@@ -166,8 +166,12 @@ pub(super) async fn admit_batch(
         let message = "acks must be -1, 0 or 1".to_owned();
         return Err(error(ErrorCode::InvalidRequiredAcks, Some(message)));
     }
-    reject_internal_topic(&partition.topic_partition.topic, Act::Produce)
-        .map_err(|(code, message)| error(code, Some(message)))?;
+    reject_internal_topic(
+        &call.image(),
+        &partition.topic_partition.topic,
+        Act::Produce,
+    )
+    .map_err(|(code, message)| error(code, Some(message)))?;
 
     let reject = |records: &[u8], code: ErrorCode, message| {
         if code.is_retriable()
@@ -217,7 +221,7 @@ fn missing_replicas(call: &Call, partition: &Partition) -> String {
 
 /// The steps that depend on the state of the cluster, and not on the batch. Takes the batch's space
 /// on the disk.
-async fn check_capacity(
+pub(crate) async fn check_capacity(
     call: &Call,
     partition: &Partition,
     acks: i16,

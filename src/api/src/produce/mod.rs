@@ -21,6 +21,7 @@ use strandline_wire::produce::{
 use tokio::time::Instant;
 
 pub use self::admission::ConnectionAdmission;
+pub(crate) use self::admission::check_capacity;
 use self::admission::{AdmittedBatch, admit_batch, admit_request, reject_with_request};
 use self::response::{Outcome, TopicOutcomes, respond};
 use crate::Call;

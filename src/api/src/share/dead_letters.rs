@@ -4,9 +4,7 @@
 //! dead-letter topic must be allowed to write to it. Records are copied only while every reader of
 //! that topic may read their source.
 
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,10 +27,10 @@ use strandline_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
 use super::dead_letter_batch::DeadLetterBatch;
-use super::reading::{REMOTE_BYTES, ReadRequest, read};
+use super::reading::{REMOTE_BYTES, ReadRequest, into_bytes, read_now};
 use crate::codec_threads::in_turn;
 use crate::failure::Failure;
-use crate::fetch::{RemoteReads, reader_id};
+use crate::fetch::reader_id;
 use crate::look_up::topic_key;
 use crate::produce::append_durably;
 use crate::{Call, Services};
@@ -181,48 +179,24 @@ async fn prepare_topic(call: &Call, letters: &DeadLetters) -> Result<(), String>
 async fn read_source(call: &Call, letters: &DeadLetters) -> Result<(Piece, Offset), String> {
     let first = letters.records.first().map_or(0, |run| run.offsets.start);
     let end = letters.records.last().map_or(0, |run| run.offsets.end);
-    let mut remote = RemoteReads::default();
-    loop {
-        let view = letters.source.view();
-        if first < view.log_start_offset {
-            return Ok((Bytes::new().into(), view.log_start_offset));
-        } else if first >= view.high_watermark {
-            return Err("The record is not committed on this leader yet.".into());
-        }
-        let request = ReadRequest {
-            offsets: first..view.high_watermark,
-            max_records: end - first,
-            max_bytes: REMOTE_BYTES,
-            is_first: true,
-            is_read_committed: false,
-            remote_reader: reader_id((&letters.group, &letters.topic.name)),
-        };
-        let result = read(call, &letters.source, &view, request, &mut remote).await;
-        remote.start_downloads();
-        match result {
-            Poll::Pending => remote.arrival().await,
-            Poll::Ready(Ok(Some(read))) if read.batches.offsets.end > first => {
-                let end_offset = read.batches.offsets.end;
-                return Ok((read.into_records(), end_offset));
-            }
-            Poll::Ready(Ok(_)) => return Err("The record cannot be read now.".into()),
-            Poll::Ready(Err(error)) => {
-                return Err(format!("The record cannot be read: {}", error.message()));
-            }
-        }
+    let view = letters.source.view();
+    if first < view.log_start_offset {
+        return Ok((Bytes::new().into(), view.log_start_offset));
+    } else if first >= view.high_watermark {
+        return Err("The record is not committed on this leader yet.".into());
     }
-}
-
-/// Blocks.
-fn into_bytes(piece: Piece) -> std::io::Result<Bytes> {
-    match piece {
-        Piece::Bytes(bytes) => Ok(bytes),
-        Piece::File(range) => {
-            let mut bytes = vec![0; range.length];
-            range.file.read_exact_at(&mut bytes, range.position)?;
-            Ok(bytes.into())
-        }
-    }
+    let request = ReadRequest {
+        offsets: first..view.high_watermark,
+        max_records: end - first,
+        max_bytes: REMOTE_BYTES,
+        is_first: true,
+        is_read_committed: false,
+        remote_reader: reader_id((&letters.group, &letters.topic.name)),
+    };
+    let read = read_now(call, &letters.source, request).await;
+    let read = read.map_err(|reason| format!("The record cannot be read: {reason}"))?;
+    let end_offset = read.batches.offsets.end;
+    Ok((read.into_records(), end_offset))
 }
 
 /// Checks that the client may write to the dead-letter topic that it gives a group.

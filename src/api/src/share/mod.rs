@@ -16,7 +16,7 @@ mod delivery;
 mod fetch;
 mod membership;
 mod offsets;
-mod reading;
+pub(crate) mod reading;
 mod reply;
 mod state;
 

@@ -1,6 +1,7 @@
-//! Reads batches for a share group from either tier, and tells which of them can be delivered.
+//! Reads batches for a share group or for the broker itself from either tier, and tells which of them can be delivered.
 
 use std::ops::{Range, RangeInclusive};
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -23,13 +24,14 @@ use crate::fetch::RemoteReads;
 use strandline_remote::Tier;
 
 /// The size of a remote read. The number of records in it is not known beforehand.
-pub(super) const REMOTE_BYTES: usize = 1 << 20;
+pub(crate) const REMOTE_BYTES: usize = 1 << 20;
 /// With smaller batches, a copy of the records costs less than a read of each header.
 const MIN_BYTES_PER_HEADER: usize = 4 << 10;
 /// The first records of a response wait this long for memory before the fetch looks again.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
 
-pub(super) struct ReadRequest {
+#[derive(Clone)]
+pub(crate) struct ReadRequest {
     /// From the first available record to the high watermark or the last stable offset.
     pub offsets: Range<Offset>,
     pub max_records: i64,
@@ -49,7 +51,7 @@ impl ReadRequest {
     }
 }
 
-pub(super) struct Read {
+pub(crate) struct Read {
     records: Piece,
     pub batches: ReadBatches,
     /// The position in `records` at which each batch ends.
@@ -75,6 +77,46 @@ impl Read {
                 length: end - start,
                 ..range
             }),
+        }
+    }
+}
+
+/// Waits for remote records, and returns at least the first offset.
+pub(crate) async fn read_now(
+    call: &Call,
+    partition: &Partition,
+    request: ReadRequest,
+) -> Result<Read, &'static str> {
+    let mut remote = RemoteReads::default();
+    loop {
+        let result = read(
+            call,
+            partition,
+            &partition.view(),
+            request.clone(),
+            &mut remote,
+        )
+        .await;
+        remote.start_downloads();
+        match result {
+            Poll::Pending => remote.arrival().await,
+            Poll::Ready(Ok(Some(read))) if read.batches.offsets.end > request.offsets.start => {
+                return Ok(read);
+            }
+            Poll::Ready(Ok(_)) => return Err("no memory is free, or the log has just changed"),
+            Poll::Ready(Err(error)) => return Err(error.message()),
+        }
+    }
+}
+
+/// Blocks.
+pub(crate) fn into_bytes(piece: Piece) -> std::io::Result<Bytes> {
+    match piece {
+        Piece::Bytes(bytes) => Ok(bytes),
+        Piece::File(range) => {
+            let mut bytes = vec![0; range.length];
+            range.file.read_exact_at(&mut bytes, range.position)?;
+            Ok(bytes.into())
         }
     }
 }

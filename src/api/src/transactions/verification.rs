@@ -118,7 +118,12 @@ pub(crate) async fn verify_transactions(
             continue;
         }
         // The end of the transaction writes a marker to each of its partitions.
-        let is_withheld = refuse(&partition.topic_partition.topic, Act::Produce).is_err();
+        let is_withheld = refuse(
+            &call.image(),
+            &partition.topic_partition.topic,
+            Act::Produce,
+        )
+        .is_err();
         if is_withheld || call.authorize(AclOperation::Write, topic).is_err() {
             continue;
         }

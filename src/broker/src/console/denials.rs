@@ -2,8 +2,10 @@
 //! itself is still checked, by its Kafka request.
 
 use serde_json::{Value, json};
+use strandline_metadata::ClusterImage;
 use strandline_metadata::config::{TopicConfig, keys};
 use strandline_security::authorizer::Resource;
+use strandline_types::TopicId;
 use strandline_types::acl::AclOperation::{self, Alter, Create, Delete, Write};
 use strandline_types::acl::ResourceType;
 
@@ -11,6 +13,15 @@ use super::{ConsoleError, UserClient};
 
 pub(super) const NO_TIERED_STORAGE: &str =
     "tiered storage is disabled on this broker (remote.log.storage.system.enable)";
+
+/// The link that writes a topic.
+pub(super) fn link_of(image: &ClusterImage, topic: TopicId) -> Option<&str> {
+    let mirror = image
+        .links()
+        .mirror(topic)
+        .filter(|mirror| mirror.is_read_only());
+    mirror.map(|mirror| mirror.link.as_str())
+}
 
 impl UserClient {
     /// Every operation that changes something begins with this check.
@@ -69,11 +80,22 @@ impl UserClient {
             .map(|operation| self.lacks(operation, topic));
         // `Delete` on the cluster suffices too.
         let delete = self.change_denial(Delete, Resource::CLUSTER);
+        let image = self.image();
+        let mirror = image
+            .topic(name)
+            .and_then(|topic| link_of(&image, topic.id));
+        let mirror = mirror.map(|link| {
+            format!("the topic is a mirror of link {link}, and is read-only until its promotion")
+        });
+        let claimed = image
+            .is_claimed_by_registry(name)
+            .then(|| "only the built-in schema registry changes this topic".to_owned());
+        let read_only = || mirror.clone().or(claimed.clone());
         json!({
-            "produce": self.change_denial(Write, topic),
-            "add_partitions": self.change_denial(Alter, topic),
+            "produce": self.change_denial(Write, topic).or_else(read_only),
+            "add_partitions": self.change_denial(Alter, topic).or_else(read_only),
             "delete_records": self.change_denial(Delete, topic).or(compacts_only),
-            "delete": delete.and(self.change_denial(Delete, topic)),
+            "delete": delete.and(self.change_denial(Delete, topic)).or(claimed.clone()),
             "clone": self.cluster_denial().or(source).or(untiered),
         })
     }

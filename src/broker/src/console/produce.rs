@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 use super::client::REQUEST_TIMEOUT_MS;
 use super::error::{check, only};
+use super::registry::SchemaChoice;
 use super::{ConsoleError, Reply, UserClient};
 
 /// A larger stored value may have passed `max.message.bytes` only because it was compressed.
@@ -40,6 +41,9 @@ pub(crate) struct NewRecord {
     value: Option<String>,
     #[serde(default)]
     headers: Vec<(String, String)>,
+    /// With a schema, the key or the value is JSON, and is encoded.
+    key_schema: Option<SchemaChoice>,
+    value_schema: Option<SchemaChoice>,
 }
 
 /// The headers of the dead letters of share groups, Kafka Connect, Kafka Streams and Spring.
@@ -99,13 +103,25 @@ impl UserClient {
             value: Some(value.into()),
         });
         let record = RecordToWrite {
+            key: self.bytes_of("key", new.key, new.key_schema).await?,
+            value: self.bytes_of("value", new.value, new.value_schema).await?,
             timestamp: now_ms(),
-            key: decode("key", new.key)?,
-            value: decode("value", new.value)?,
             headers: headers.collect(),
         };
         self.append(new.topic, new.partition, record, Compression::None)
             .await
+    }
+
+    async fn bytes_of(
+        &self,
+        part: &'static str,
+        field: Option<String>,
+        schema: Option<SchemaChoice>,
+    ) -> Result<Option<Bytes>, ConsoleError> {
+        match (decode(part, field)?, schema) {
+            (Some(json), Some(schema)) => self.encode(part, schema, json).await.map(Some),
+            (bytes, _) => Ok(bytes),
+        }
     }
 
     /// Copies the bytes of the key, the value and the headers. The timestamp is new.

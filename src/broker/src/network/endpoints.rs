@@ -84,10 +84,29 @@ pub(crate) fn try_bind(endpoint: &Endpoint, config: &BrokerConfig) -> std::io::R
 
 /// Binds the HTTP listener, if there is one.
 pub(crate) fn bind_http(settings: &Settings) -> Result<Option<std::net::TcpListener>, BindError> {
-    let address = settings.http_listener.as_deref();
+    bind_named(
+        "strandline.http.listener",
+        settings.http_listener.as_deref(),
+    )
+}
+
+/// Binds the schema registry's listener, if there is one.
+pub(crate) fn bind_registry(
+    settings: &Settings,
+) -> Result<Option<std::net::TcpListener>, BindError> {
+    bind_named(
+        strandline_node::config::REGISTRY_LISTENER,
+        settings.registry_listener(),
+    )
+}
+
+fn bind_named(
+    property: &'static str,
+    address: Option<&str>,
+) -> Result<Option<std::net::TcpListener>, BindError> {
     let endpoint = address.and_then(|address| Endpoint::at("HTTP", address));
     let defaults = BrokerConfig::default();
-    let bound = endpoint.map(|at| socket::bind("strandline.http.listener", &at, &defaults));
+    let bound = endpoint.map(|at| socket::bind(property, &at, &defaults));
     bound.transpose()
 }
 

@@ -2,6 +2,7 @@
 //! a listener that closes takes its connections with it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use strandline_metadata::config::BrokerConfig;
@@ -78,6 +79,11 @@ impl SocketServer {
         sockets
             .into_iter()
             .for_each(|bound| tasks.open(self, bound));
+        self.handler
+            .services()
+            .listeners
+            .is_complete
+            .store(true, Ordering::SeqCst);
     }
 
     pub(super) async fn lock(&self) -> MutexGuard<'_, AcceptTasks> {
@@ -154,6 +160,15 @@ impl AcceptTasks {
             settings.listeners.contains(&serving.endpoint)
                 && settings.protocol(&serving.endpoint.name) == serving.security.protocol
         };
+        let note_completeness = |tasks: &Self| {
+            let wanted = tasks.serving().filter(|serving| is_wanted(serving));
+            let is_complete = wanted.count() == settings.listeners.len();
+            broker
+                .listeners
+                .is_complete
+                .store(is_complete, Ordering::SeqCst);
+        };
+        note_completeness(self);
         let closing: Vec<_> = self
             .open
             .extract_if(.., |open| !is_wanted(&open.serving))
@@ -180,6 +195,7 @@ impl AcceptTasks {
                 }
             }
         }
+        note_completeness(self);
         if std::mem::replace(&mut self.is_advertised, true) {
             return;
         }

@@ -22,13 +22,12 @@ use strandline_node::tasks::TaskRunner;
 use strandline_quorum::Quorum;
 use strandline_replica::partition::{LogDirs, ReservedSpace, UntouchedLogDirs};
 use strandline_types::BrokerId;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::admin::http::{self, Pages};
+use crate::admin::http::{self, HttpSockets, Pages};
 use crate::admin::restore_warning;
-use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http};
+use crate::network::endpoints::{Bound, bind_all, bind_blocking, bind_http, bind_registry};
 use crate::server::broker::{Broker, BrokerParts};
 use crate::server::founding::{Founding, first_records, forget_first_start};
 use crate::server::metadata_migration::migrate_metadata;
@@ -48,6 +47,7 @@ pub struct Server {
     quorum: Arc<Quorum>,
     broker: Option<Broker>,
     http_address: Option<SocketAddr>,
+    registry_address: Option<SocketAddr>,
     /// Where the metadata lies.
     metadata_dir: MetadataPlace,
     /// The tasks that belong to no broker.
@@ -82,25 +82,20 @@ impl Server {
             }
             // Bind first: a port that another process has taken is reported before anything is changed on disk.
             let listeners = bind_all(&plan)?;
-            let http_listener = bind_http(&settings)?
-                .map(TcpListener::from_std)
-                .transpose()?;
-            let http_address = http_listener
-                .as_ref()
-                .map(TcpListener::local_addr)
-                .transpose()?;
+            let sockets = HttpSockets::new(bind_http(&settings)?, bind_registry(&settings)?)?;
+            let [http_address, registry_address] = sockets.addresses()?;
             let mut start = Start {
                 pages: Pages::new(&settings, plan.http),
                 cancel,
                 tasks: TaskRunner::default(),
                 quorum: None,
             };
-            if let Some(listener) = http_listener {
+            if http_address.or(registry_address).is_some() {
                 cancel
                     .run_until_cancelled(read_first_keys(&start.pages.security))
                     .await;
                 start.tasks.spawn("http", |stop| {
-                    http::serve(start.pages.clone(), listener, settings.file(), stop)
+                    http::serve(start.pages.clone(), sockets, settings.file(), stop)
                 });
             }
             let started = Box::pin(start.run(settings, founding, guard, listeners)).await;
@@ -113,6 +108,7 @@ impl Server {
                     quorum,
                     broker,
                     http_address,
+                    registry_address,
                     metadata_dir,
                     tasks: start.tasks,
                 }));
@@ -132,6 +128,11 @@ impl Server {
 
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
+    }
+
+    #[doc(hidden)]
+    pub fn registry_address(&self) -> Option<SocketAddr> {
+        self.registry_address
     }
 
     pub fn quorum(&self) -> &Arc<Quorum> {

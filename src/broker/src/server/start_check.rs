@@ -14,9 +14,9 @@ use strandline_node::security::{
 use strandline_security::SecurityProtocol;
 use strandline_tiering::cache::DiskCache;
 
-use crate::console::Registry;
+use crate::console::RegistrySettings;
 use crate::network::BindError;
-use crate::network::endpoints::{bind_blocking, bind_http};
+use crate::network::endpoints::{bind_blocking, bind_http, bind_registry};
 use crate::server::founding::{Founding, first_records, founding};
 use crate::server::kafka_leftovers::check_kafka_leftovers;
 use crate::server::start_error::StartError;
@@ -39,7 +39,7 @@ impl Prepared {
         if settings.roles.broker {
             token_secret(&file)?;
             Audit::of(&file)?;
-            Registry::of(&file)?;
+            RegistrySettings::of(&file)?;
             strandline_link::check_sources(&file)?;
         }
         check_no_restore(settings)?;
@@ -130,18 +130,28 @@ fn check_writable(property: &str, directory: &Path) -> Result<(), StartError> {
         .map_err(|e: io::Error| invalid(property, format!("{}: {e}", directory.display())).into())
 }
 
+#[derive(Clone, Copy)]
+enum Socket<'a> {
+    Kafka(&'a strandline_node::config::Endpoint),
+    Http,
+    Registry,
+}
+
 /// Binds every socket. A port that is in use already passes, because this node may be running.
 fn check_sockets(settings: &Settings) -> Result<Vec<String>, StartError> {
     let file = settings.file();
     let clients = settings.listeners.iter();
-    let endpoints = clients.chain(settings.controller_listeners()).map(Some);
-    let bind = |endpoint| match endpoint {
-        Some(endpoint) => bind_blocking(endpoint, &file).map(Some),
-        None => bind_http(settings),
+    let endpoints = clients
+        .chain(settings.controller_listeners())
+        .map(Socket::Kafka);
+    let bind = |socket| match socket {
+        Socket::Kafka(endpoint) => bind_blocking(endpoint, &file).map(Some),
+        Socket::Http => bind_http(settings),
+        Socket::Registry => bind_registry(settings),
     };
     let mut free = Vec::new();
     let mut lines = Vec::new();
-    for endpoint in endpoints.chain([None]) {
+    for endpoint in endpoints.chain([Socket::Http, Socket::Registry]) {
         match bind(endpoint) {
             Ok(_) => free.push(endpoint),
             Err(BindError {

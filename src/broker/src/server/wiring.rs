@@ -35,6 +35,7 @@ use crate::network::{Reconfigurer, SocketServer};
 use crate::pools::pools;
 use strandline_api::fetch_session::FetchSessions;
 use strandline_api::forwarding::Outbox;
+use strandline_api::registry::{SchemaRegistry, follow_schemas};
 use strandline_api::telemetry::ClientTelemetry;
 use strandline_api::traffic::TrafficSampler;
 use strandline_api::{RequestHandler, Services};
@@ -189,6 +190,7 @@ impl Components {
             relay,
             outbox: Outbox::default(),
             traffic: Arc::default(),
+            registry: SchemaRegistry::default(),
             balancer,
             recovery,
             node,
@@ -296,6 +298,7 @@ impl Components {
         tasks.spawn("audit", |stop| write_audit(self.handler.clone(), stop));
         tasks.spawn("log-cleaner", |stop| clean_logs(self.cleaner.clone(), stop));
         tasks.spawn("links", |stop| broker.links.clone().run(stop));
+        tasks.spawn_until_stop("schema-registry", follow_schemas(self.handler.clone()));
         tasks.spawn("markers", |stop| {
             send_markers(transactions(), marker_effects, stop)
         });

@@ -13,7 +13,7 @@ const MAX_PAGE_RECORDS = 500;
 const PAGE_BYTES = 4 << 20;
 const HEADER_OVERHEAD_BYTES = 256;
 const MAX_FILE_BYTES = 256 << 20;
-const COLUMNS = "topic,partition,offset,timestamp,key,value,headers,key_format,value_format,truncated";
+const COLUMNS = "topic,partition,offset,timestamp,key,value,headers,key_format,value_format,truncated,escaped";
 
 /**
  * `text` is JSON, unless the format is `text` or `base64`.
@@ -60,10 +60,9 @@ function jsonLine(topic, record) {
  * semicolons or tabs ignores these quotes, so a cell can also begin behind them, or on a new line.
  * @type {(text: string) => string}
  */
-function csvCell(text) {
+function inert(text) {
   const isNumber = /^-?\d+(\.\d+)?$/.test(text);
-  const inert = isNumber ? text : text.replace(/(^|[;\t\r\n])(?=(?:[^\S\t\r\n]|")*[-=+@＝＋－＠])/g, "$1'");
-  return `"${inert.replaceAll('"', '""')}"`;
+  return isNumber ? text : text.replace(/(^|[;\t\r\n])(?=(?:[^\S\t\r\n]|")*[-=+@＝＋－＠])/g, "$1'");
 }
 
 /** @type {(topic: string, record: KafkaRecord) => string} */
@@ -73,7 +72,10 @@ function csvLine(topic, record) {
   const plain = ({ format, text }) => (format === "null" ? "" : format !== "text" && text.startsWith('"') ? JSON.parse(text) : text);
   const time = new Date(record.timestamp).toJSON() ?? record.timestamp;
   const cells = [topic, record.partition, record.offset, time, plain(key), plain(value), headersOf(record), key.format, value.format];
-  return `${[...cells, isPartial(record)].map((cell) => csvCell(String(cell))).join(",")}\r\n`;
+  const texts = [...cells, isPartial(record)].map(String);
+  const shown = texts.map(inert);
+  const escaped = COLUMNS.split(",").filter((_, index) => shown[index] !== texts[index]);
+  return `${[...shown, escaped.join(" ")].map((cell) => `"${cell.replaceAll('"', '""')}"`).join(",")}\r\n`;
 }
 
 /**
@@ -96,7 +98,8 @@ function fittingLimit(records) {
 async function readAll(search, signal, take) {
   /** @type {Set<string>} */
   const gaps = new Set();
-  let request = { ...search, limit: MAX_PAGE_RECORDS };
+  /** @type {Search} */
+  let request = { ...search, formats: { ...search.formats, dates: "numbers" }, limit: MAX_PAGE_RECORDS };
   try {
     for (;;) {
       const found = await call("search", request, signal);
@@ -165,7 +168,10 @@ export function chooseExport(search, outcome, signal) {
   const body = [
     note("The search runs from its start to its end, whatever its budget. Stay on this page until the file is saved."),
     h("div", { class: "toolbar" }, field("Format", format), field("At most", most)),
-    note("In CSV, an apostrophe precedes text that a spreadsheet would take for a formula."),
+    note(
+      "In CSV, an apostrophe precedes text that a spreadsheet would take for a formula, and the column “escaped” names the changed cells. " +
+        "JSON Lines changes no value.",
+    ),
   ];
   openDialog({ title: `Export from ${search.topic}`, body, action: { label: "Export", run } });
 }

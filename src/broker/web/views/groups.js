@@ -7,7 +7,7 @@ import { call } from "../lib/api.js";
 import { lineChart, meter, sparkline } from "../lib/charts.js";
 import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
-import { field, input } from "../lib/fields.js";
+import { field, input, select } from "../lib/fields.js";
 import { count, counted } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { href, navigate, remember } from "../lib/route.js";
@@ -40,9 +40,14 @@ const stateBadge = (state) => badge(state, state === "Stable" ? "good" : state =
 /** @type {View} */
 export function groupsView(parameters, signal) {
   const filter = input({ type: "search", value: parameters.get("filter") ?? "" });
+  const sort = select([
+    ["name", "Name"],
+    ["lag", "Lag"],
+  ]);
+  sort.value = parameters.get("sort") === "lag" ? "lag" : "name";
   const list = live(signal, {
     load: async (page, signal) => {
-      const found = await call("list_groups", { filter: filter.value, page }, signal);
+      const found = await call("list_groups", { filter: filter.value, sort: sort.value, page }, signal);
       return { ...found, groups: found.groups.map(sampled) };
     },
     render: (found, show) => [
@@ -63,10 +68,10 @@ export function groupsView(parameters, signal) {
     everyMs: REFRESH_MS,
   });
   const oninput = () => {
-    remember({ filter: filter.value });
+    remember({ filter: filter.value, sort: sort.value === "lag" ? "lag" : "" });
     list.show(0);
   };
-  return [heading("Groups"), h("div", { class: "toolbar", oninput }, field("Filter", filter)), list.element];
+  return [heading("Groups"), h("div", { class: "toolbar", oninput }, field("Filter", filter), field("Sort by", sort)), list.element];
 }
 
 /** @type {(topics: string[]) => Child} */

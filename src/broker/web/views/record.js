@@ -8,6 +8,7 @@ import { fill, h } from "../lib/dom.js";
 import { field, select } from "../lib/fields.js";
 import { size, TIME_ZONE, timestamp } from "../lib/format.js";
 import { live } from "../lib/live.js";
+import { href } from "../lib/route.js";
 import { badge, button, facts, note, scrollable, table, warnings } from "../lib/widgets.js";
 import { sendAgain } from "./resend.js";
 
@@ -79,7 +80,11 @@ function showRecord(listed, search, resendDenial, signal) {
   const body = live(signal, {
     load: (_, signal) => complete(listed, search, signal),
     render: (record) => [
-      facts(["Timestamp", `${timestamp(record.timestamp)} ${TIME_ZONE} (${record.timestamp})`]),
+      facts(
+        ["Timestamp", `${timestamp(record.timestamp)} ${TIME_ZONE} (${record.timestamp})`],
+        ["Key schema", schemaLink(record.key, `${search.topic}-key`)],
+        ["Value schema", schemaLink(record.value, `${search.topic}-value`)],
+      ),
       viewer("Key", record.key),
       viewer("Value", record.value),
       record.headers.length > 0 &&
@@ -98,6 +103,12 @@ function showRecord(listed, search, resendDenial, signal) {
     ],
   });
   openDialog({ title: titleOf(listed), body: body.element });
+}
+
+/** @type {(excerpt: Excerpt | null, subject: string) => Child} */
+function schemaLink(excerpt, subject) {
+  const id = excerpt?.decoded?.schema_id;
+  return id ? h("a", { href: href("schema", { id, subject }) }, `Schema ${id}`) : null;
 }
 
 /** @type {(label: string, excerpt: Excerpt | null) => Child} */

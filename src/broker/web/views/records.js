@@ -15,7 +15,7 @@ const STOPS = {
   limit: "More offsets are left.",
   bytes: "The byte budget is used up, and offsets are left.",
   time: "The time budget is used up, and offsets are left.",
-  undecoded: "No offsets are left, but some records were not decoded.",
+  undecoded: "No offsets are left, but some records were not decoded or compared.",
   error: "Some partitions could not be read.",
 };
 

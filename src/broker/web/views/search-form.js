@@ -114,7 +114,7 @@ export function searchForm(topic, parameters, submit, ...buttons) {
       direction: from.read() === "latest" ? "backward" : "forward",
       from: from.read(),
       filter: pattern.value || path.value.trim() ? readFilter() : undefined,
-      formats: { key: keyFormat.value || undefined, value: valueFormat.value || undefined },
+      formats: { key: keyFormat.value || undefined, value: valueFormat.value || undefined, dates: "text" },
       isolation: isolation.value,
       limit: PAGE_RECORDS,
       max_bytes: Number(mebibytes.value) * 2 ** 20,

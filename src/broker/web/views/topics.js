@@ -50,6 +50,7 @@ export function topicBadges(topic) {
   return [
     topic.internal && badge("internal"),
     topic.tiered && badge("tiered"),
+    topic.link !== null && badge(`mirror of link ${topic.link}`, "warn"),
     topic.offline > 0 && badge(`${topic.offline} offline`, "bad"),
     topic.under_replicated > 0 && badge(`${topic.under_replicated} under-replicated`, "warn"),
   ];

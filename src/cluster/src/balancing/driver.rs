@@ -101,14 +101,11 @@ impl BalanceDriver {
         }) {
             return Ok(());
         }
-        if InternalTopic::ALL
-            .iter()
-            .all(|topic| topic.next_command(&image, &config).is_none())
-        {
+        if InternalTopic::of(&image).all(|topic| topic.next_command(&image, &config).is_none()) {
             self.replicated = Some((image.applied_index, config));
             return Ok(());
         }
-        for topic in InternalTopic::ALL {
+        for topic in InternalTopic::of(&image) {
             let next = |image: Arc<ClusterImage>| topic.next_command(&image, &node.config());
             // A stale image could undo an operator's reassignment.
             if next(node.quorum.image()).is_some()

@@ -153,7 +153,7 @@ impl Balancer {
         if let Some(problem) = recovery_warning(&image).filter(|_| state.superseded_by.is_some()) {
             status.note(ClusterHealth::Unavailable, problem);
         }
-        for topic in InternalTopic::ALL {
+        for topic in InternalTopic::of(&image) {
             if let Some(problem) = topic.shortfall(&image, &self.node.config()) {
                 status.note(ClusterHealth::Degraded, problem);
             }

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strandline_metadata::config::dead_letters::TOPIC_ENABLE_KEY;
+use strandline_metadata::config::keys;
 use strandline_metadata::controller::InternalTopic;
 use strandline_metadata::controller::{Command, NewTopic, Refusal};
 use strandline_metadata::features::SHARE_VERSION;
+use strandline_metadata::registry::SCHEMAS_TOPIC;
 use strandline_node::Node;
 use strandline_quorum::SubmitError;
 use strandline_replica::partition::PartitionManager;
@@ -35,6 +37,12 @@ impl TopicCreator {
             OFFSETS_TOPIC => self.ensure_offsets_topic().await,
             TRANSACTIONS_TOPIC => self.ensure_transactions_topic().await,
             SHARE_GROUPS_TOPIC => self.ensure_share_state_topic().await,
+            // With the default settings and without a claim, the topic would make the registry read-only.
+            strandline_metadata::registry::SCHEMAS_TOPIC
+                if self.node.settings.registry_listener().is_some() =>
+            {
+                Err(ErrorCode::UnknownTopicOrPartition)
+            }
             _ => self.create(name, -1, -1, BTreeMap::new()).await,
         }
     }
@@ -66,6 +74,50 @@ impl TopicCreator {
         self.ensure(InternalTopic::SHARE_GROUPS, &configs).await
     }
 
+    /// `_schemas` as the registry creates it. Every segment stays on the local disks, so the registry
+    /// works during an outage of the store. The store gets a copy too, so a salvage finds the schemas.
+    #[doc(hidden)]
+    pub fn schemas_topic(&self) -> NewTopic {
+        let mut configs = vec![
+            ("cleanup.policy", "compact"),
+            ("compression.type", "producer"),
+            ("max.message.bytes", "8388608"),
+            ("segment.bytes", "104857600"),
+            ONLY_CLEAN_ELECTIONS,
+        ];
+        if self
+            .node
+            .config()
+            .is_on(keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE)
+        {
+            configs.extend([("remote.storage.enable", "true"), ("segment.ms", "3600000")]);
+            let limits = [
+                "retention.ms",
+                "retention.bytes",
+                "local.retention.ms",
+                "local.retention.bytes",
+            ];
+            configs.extend(limits.map(|key| (key, "-1")));
+        }
+        NewTopic {
+            name: SCHEMAS_TOPIC.to_owned(),
+            id: TopicId(Uuid::new_v4()),
+            partitions: 1,
+            replication_factor: self.first_replicas(InternalTopic::OFFSETS) as i16,
+            assignments: BTreeMap::new(),
+            configs: configs
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect(),
+        }
+    }
+
+    fn first_replicas(&self, topic: InternalTopic) -> i64 {
+        let brokers = self.node.quorum.image().assignable_brokers().count();
+        let wanted = self.node.config().number_of(topic.replication_factor);
+        wanted.min(brokers as i64).max(1)
+    }
+
     /// Creates an internal topic if it is missing. A cluster smaller than the replication factor
     /// gets as many replicas as it has brokers, and the balancer adds the others later.
     async fn ensure(
@@ -78,10 +130,7 @@ impl TopicCreator {
             return Ok(());
         }
         let config = self.node.config();
-        let replicas = config
-            .number_of(topic.replication_factor)
-            .min(image.assignable_brokers().count() as i64)
-            .max(1);
+        let replicas = self.first_replicas(topic);
         let min_isr = topic.min_isr.map(|key| config.number_of(key).min(replicas));
         let segment_bytes = config.number_of(topic.segment_bytes);
         let configs = configs

@@ -11,6 +11,8 @@ pub mod health;
 pub mod help_files;
 mod joined_lines;
 pub mod link;
+#[doc(hidden)]
+pub mod registry;
 mod restore_report;
 pub mod server;
 pub mod tier_clone;

@@ -14,44 +14,12 @@ use prost_reflect::prost_types::{
 };
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use crate::DecodeError;
 use crate::schema::FullNames;
+use crate::{DecodeError, proto_source};
 
 /// No import can have this name.
 const ROOT: &str = "the schema";
 const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
-
-/// Confluent's serializers do not register these imports, nor the well-known types.
-const BUILT_IN: [(&str, &str); 7] = [
-    (
-        "confluent/type/decimal.proto",
-        "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    (
-        "google/type/date.proto",
-        "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-    ),
-    (
-        "google/type/decimal.proto",
-        "package google.type; message Decimal { string value = 1; }",
-    ),
-    (
-        "google/type/interval.proto",
-        "package google.type; message Interval { google.protobuf.Timestamp start_time = 1; google.protobuf.Timestamp end_time = 2; }",
-    ),
-    (
-        "google/type/latlng.proto",
-        "package google.type; message LatLng { double latitude = 1; double longitude = 2; }",
-    ),
-    (
-        "google/type/money.proto",
-        "package google.type; message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "package google.type; message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-];
 
 pub(super) fn link(
     text: &str,
@@ -77,9 +45,9 @@ fn add(
         return Ok(known);
     }
     let file = read(name, text)?;
-    for (import, text) in BUILT_IN {
-        if file.dependency.iter().any(|name| name == import) {
-            add(pool, import, &format!("syntax = \"proto3\"; {text}"), names)?;
+    for import in &file.dependency {
+        if let Some(text) = proto_source::built_in(import) {
+            add(pool, import, &text, names)?;
         }
     }
     for part in file
@@ -140,7 +108,7 @@ fn read(name: &str, text: &str) -> Result<FileDescriptorProto, DecodeError> {
     if let Ok(bytes) = STANDARD.decode(text.trim()) {
         return FileDescriptorProto::decode(&*bytes).map_err(DecodeError::new);
     }
-    let mut file = protox_parse::parse(name, text).map_err(DecodeError::new)?;
+    let mut file = proto_source::parse(name, text)?;
     file.message_type.iter_mut().for_each(order_as_written);
     Ok(file)
 }

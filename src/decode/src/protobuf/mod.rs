@@ -2,6 +2,7 @@
 //! and with 64-bit integers as numbers.
 
 mod descriptors;
+mod encoding;
 mod writer;
 
 use prost::encoding::decode_varint;
@@ -36,6 +37,10 @@ impl ProtobufSchema {
         };
         let unknown = Writer::write(descriptor, payload, output)?;
         Ok((unknown > 0).then(|| format!("the schema lacks {unknown} of the record's fields")))
+    }
+
+    pub fn encode(&self, message: Option<&str>, json: &str) -> Result<Vec<u8>, DecodeError> {
+        encoding::encode(&self.0, message, json)
     }
 
     /// Reads the path to a message of the file: a count and indexes, or 0 for the first message.

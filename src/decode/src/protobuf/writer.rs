@@ -19,7 +19,7 @@ use crate::{DecodeError, MAX_DEPTH};
 /// The fields and elements of one record. The library takes up to 400 bytes of memory for each.
 const MAX_VALUES: usize = 1 << 17;
 /// Each message costs time for every field that it declares, set or not.
-const MAX_DECLARED_FIELDS: usize = 1 << 22;
+pub(super) const MAX_DECLARED_FIELDS: usize = 1 << 22;
 const ANY: &str = "google.protobuf.Any";
 const STRUCT_FILE: &str = "google/protobuf/struct.proto";
 /// The messages of these files have a JSON form of their own.

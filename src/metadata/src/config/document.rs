@@ -26,6 +26,7 @@ A setting marked **start only** is read at the start, from the file, the environ
 const FURTHER_STORES: &str = "
 A [further store](TIERED-STORAGE.md) has the keys `strandline.remote.store.ID.url`, `.endpoint`, `.region`, `.access.key.id` and
 `.secret.access.key`. The brokers record the identity of each store in `strandline.remote.store.id` or `strandline.remote.store.ID.id`; do not set these.
+The [schema registry](SCHEMAS.md) records its topic and its reserved ids in `strandline.registry.claim`, which cannot be set.
 The source of a [cluster link](MIGRATION.md) has `strandline.link.NAME.bootstrap.servers`, `.max.bytes.per.second` (for each broker), `.security.protocol`, `.ssl.*` and `.sasl.*`.
 ";
 

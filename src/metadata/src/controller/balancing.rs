@@ -142,7 +142,7 @@ fn start_decommission(
     }
     // An internal topic that has not reached its factor follows the number of brokers, down as well as up.
     let shrinks = |topic: &TopicImage| {
-        InternalTopic::ALL.iter().any(|internal| {
+        InternalTopic::of(image).any(|internal| {
             *topic.name == *internal.name
                 && topic.replication_factor() < internal.wanted_replicas(&context.broker)
         })

@@ -17,6 +17,7 @@ use crate::config::{
 };
 use crate::image::ClusterImage;
 use crate::record::{ConfigResource, MetadataRecord};
+use crate::registry::CLAIM_KEY;
 
 /// The change of one configuration key (`IncrementalAlterConfigs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -76,7 +77,13 @@ pub(super) fn replace_configs(
     let before = image.configs(resource);
     let changed = after.iter().filter(|(k, v)| before.get(*k) != Some(v));
     check_dynamic(resource, changed.map(|(k, _)| k.as_str()))?;
-    commit_configs(image, context, resource, before, after.clone())
+    let mut after = after.clone();
+    if let Some(claim) = before.get(CLAIM_KEY) {
+        after
+            .entry(CLAIM_KEY.to_owned())
+            .or_insert_with(|| claim.clone());
+    }
+    commit_configs(image, context, resource, before, after)
 }
 
 /// Keys of brokers that may not be changed at run time, or not for all brokers at once.
@@ -216,9 +223,19 @@ fn commit_configs(
             let topic = known.ok_or_else(|| Refusal::NoSuchTopic(name.clone()))?;
             let config = TopicConfig::resolve(&after, &context.broker);
             if image.is_tiered(topic.id) && !config.remote_storage_enable {
+                if image.is_claimed_by_registry(name) {
+                    return Err(Refusal::InvalidRequest(format!(
+                        "Tiered storage cannot be disabled for {name}, because its remote segments may hold the only copy of a schema."
+                    )));
+                }
                 crate::eviction::check_disabling(image, topic, &config)?;
                 released = super::tiering::disable_topic(image, topic);
             }
+        }
+        ConfigResource::Broker(_) if before.get(CLAIM_KEY) != after.get(CLAIM_KEY) => {
+            return Err(Refusal::InvalidRequest(format!(
+                "{CLAIM_KEY} is changed only by `strandline registry adopt` and `strandline registry release`."
+            )));
         }
         ConfigResource::Broker(id) => {
             validate_broker_configs(before, &after)?;

@@ -49,6 +49,10 @@ pub fn decide_command(
         ControllerCommand::Extension(CommandExtension::Link(command)) => {
             return at_level(image, links::decide(image, context, *command)?);
         }
+        ControllerCommand::Extension(CommandExtension::Registry(command)) => {
+            let records = command.decide(image, context)?;
+            return at_level(image, records.into_iter().map(Into::into).collect());
+        }
         ControllerCommand::Extension(CommandExtension::Cordon(id, epoch)) => {
             vec![RecordExtension::Cordoned(
                 check_broker_epoch(image, id, epoch)?.id,

@@ -10,6 +10,7 @@ use super::placement::Placer;
 use super::{Command, ConfigChange, ConfigOperation, Reassignment};
 use crate::config::keys::{self, NumberKey};
 use crate::config::{BrokerConfig, topic_value};
+use crate::registry::SCHEMAS_TOPIC;
 use crate::{ClusterImage, ConfigResource, PartitionImage};
 
 /// An internal topic, and the settings that shape it.
@@ -47,6 +48,20 @@ impl InternalTopic {
         min_isr: Some(keys::SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR),
     };
     pub const ALL: &[Self] = &[Self::OFFSETS, Self::TRANSACTIONS, Self::SHARE_GROUPS];
+    /// Has one partition, whatever the setting says.
+    const SCHEMAS: Self = Self {
+        name: SCHEMAS_TOPIC,
+        ..Self::OFFSETS
+    };
+
+    /// [`Self::ALL`], and the schema registry's topic while Strandline writes it.
+    #[doc(hidden)]
+    pub fn of(image: &ClusterImage) -> impl Iterator<Item = Self> + use<> {
+        let schemas = image
+            .is_claimed_by_registry(SCHEMAS_TOPIC)
+            .then_some(Self::SCHEMAS);
+        Self::ALL.iter().copied().chain(schemas)
+    }
 
     /// The next step towards the configured replication, if one is possible now.
     pub fn next_command(&self, image: &ClusterImage, config: &BrokerConfig) -> Option<Command> {

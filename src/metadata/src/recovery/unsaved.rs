@@ -76,10 +76,10 @@ impl ClusterImage {
         self.recovery.unsaved.values().map(Arc::as_ref)
     }
 
-    /// Whether restore points leave out the tails of a topic. Committed offsets and transactions
-    /// cannot opt out, because other topics depend on them.
+    /// Whether restore points leave out the tails of a topic. Committed offsets, transactions and
+    /// the registry's schemas cannot opt out, because other topics depend on them.
     pub fn is_opted_out(&self, topic: &str) -> bool {
-        opts_out(topic, self.topic_configs(topic))
+        opts_out(topic, self.topic_configs(topic)) && !self.is_claimed_by_registry(topic)
     }
 
     /// The record that follows the deletion of a topic that has opted out. The controller writes it,

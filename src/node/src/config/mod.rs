@@ -49,6 +49,9 @@ use secrets::keeps_reference;
 pub use secrets::{secret, with_secrets};
 pub use store::open_stores;
 
+#[doc(hidden)]
+pub const REGISTRY_LISTENER: &str = "strandline.registry.listener";
+
 /// A property that the broker cannot start with.
 #[derive(Debug, Error)]
 pub enum SettingsError {
@@ -135,6 +138,13 @@ impl Settings {
             file: self.properties.clone(),
             ..BrokerConfig::default()
         }
+    }
+
+    /// The address of the schema registry, if this node serves one.
+    #[doc(hidden)]
+    pub fn registry_listener(&self) -> Option<&str> {
+        let address = self.properties.get(REGISTRY_LISTENER)?.as_str();
+        (self.roles.broker && !["", "none"].contains(&address)).then_some(address)
     }
 
     /// The listeners on which this node accepts other nodes; the first is the one that it announces.
@@ -290,6 +300,9 @@ impl Settings {
         let http = text("strandline.http.listener").filter(|v| v != "none");
         if let Some(address) = &http {
             check_address("strandline.http.listener", address)?;
+        }
+        if let Some(address) = text(REGISTRY_LISTENER).filter(|v| v != "none") {
+            check_address(REGISTRY_LISTENER, &address)?;
         }
         let http_protocol = text("strandline.http.security.protocol").unwrap_or_default();
         let http_protocol = SecurityProtocol::from_name(&http_protocol).unwrap_or_default();

@@ -31,6 +31,9 @@ pub struct ListenerTable {
     pub serving: ArcSwap<Vec<OpenListener>>,
     /// The endpoints as clients must see them.
     pub advertised: ArcSwap<Vec<Listener>>,
+    /// Whether every configured listener is in `serving`.
+    #[doc(hidden)]
+    pub is_complete: std::sync::atomic::AtomicBool,
     http: Arc<ListenerSecurity>,
     try_bind: TryBind,
     reconfigure: mpsc::Sender<oneshot::Sender<()>>,
@@ -46,6 +49,7 @@ impl ListenerTable {
         let table = Self {
             serving: ArcSwap::default(),
             advertised: ArcSwap::from_pointee(advertised),
+            is_complete: false.into(),
             http,
             try_bind,
             reconfigure,

@@ -14,7 +14,7 @@ use crate::layout::{name_of, partition_of};
 use crate::model::{Content, FetchedRecord, TopicId};
 
 impl Client<'_> {
-    fn call_console(&mut self, operation: &str, request: &Value) -> Result<Value> {
+    pub fn call_console(&mut self, operation: &str, request: &Value) -> Result<Value> {
         let nodes = self.run.cluster.nodes();
         self.turn += 1;
         let address = self

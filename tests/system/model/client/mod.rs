@@ -10,6 +10,7 @@ mod dead_letters;
 mod fetch;
 mod produce;
 mod recovery;
+mod registry;
 mod security;
 mod share;
 mod tier;

@@ -12,6 +12,7 @@ mod mirror;
 mod power;
 mod reads;
 mod recovery;
+mod registry;
 mod relay;
 mod scaling;
 mod security;
@@ -29,6 +30,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
+pub use self::registry::Schemas;
 use crate::client::{Batch, Client, Session};
 use crate::model::TopicId;
 use crate::options::Options;
@@ -56,10 +58,11 @@ pub enum Role {
     Source,
     Linker,
     Offender,
+    Registrar,
 }
 
 use Role::{
-    Admin, Eraser, Faults, Linker, Offender, Operator, Producer, Reader, Scaler, Sharer,
+    Admin, Eraser, Faults, Linker, Offender, Operator, Producer, Reader, Registrar, Scaler, Sharer,
     SlowReader, Source, Store, Transactor, Users,
 };
 
@@ -81,6 +84,7 @@ impl Role {
         (Source, 1),
         (Linker, 1),
         (Offender, 1),
+        (Registrar, 2),
     ];
 
     /// The longest pause before an operation.
@@ -88,7 +92,7 @@ impl Role {
         match self {
             Producer | Transactor | Reader => 25,
             SlowReader | Sharer | Eraser | Source => 100,
-            Admin | Users | Linker => 500,
+            Admin | Users | Linker | Registrar => 500,
             Faults | Operator => 1_500,
             Store | Scaler | Offender => 3_000,
         }
@@ -173,6 +177,9 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Scaler, 1, add_and_decommission_broker),
     operation!(Eraser, 1, erase_value),
     operation!(Offender, 1, flood_with_producer_ids),
+    operation!(Registrar, 6, register_and_produce),
+    operation!(Registrar, 2, register_and_delete),
+    operation!(Registrar, 3, read_schema),
     operation!(Source, 60, write_to_source),
     operation!(Source, 10, commit_at_source, has_link),
     operation!(Source, 1, kill_source, has_link),

@@ -188,6 +188,7 @@ pub(super) fn split_secrets(
                 key,
                 ..
             } if !stores.contains(key)
+                && key != strandline_metadata::registry::CLAIM_KEY
                 && broker_or_listener_def(key).is_none_or(ConfigDef::is_sensitive) =>
             {
                 secrets.push(record);

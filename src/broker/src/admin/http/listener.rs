@@ -45,6 +45,30 @@ pub(super) struct Caller {
     pub is_settled: bool,
 }
 
+pub(crate) struct HttpSockets {
+    pub(super) admin: Option<TcpListener>,
+    pub(super) registry: Option<TcpListener>,
+}
+
+impl HttpSockets {
+    pub fn new(
+        admin: Option<std::net::TcpListener>,
+        registry: Option<std::net::TcpListener>,
+    ) -> std::io::Result<Self> {
+        Ok(Self {
+            admin: admin.map(TcpListener::from_std).transpose()?,
+            registry: registry.map(TcpListener::from_std).transpose()?,
+        })
+    }
+
+    /// Of the HTTP listener, and of the schema registry.
+    pub fn addresses(&self) -> std::io::Result<[Option<SocketAddr>; 2]> {
+        let address =
+            |socket: &Option<TcpListener>| socket.as_ref().map(TcpListener::local_addr).transpose();
+        Ok([address(&self.admin)?, address(&self.registry)?])
+    }
+}
+
 pub(super) struct HttpListener {
     pub listener: TcpListener,
     pub pages: Arc<Pages>,

@@ -1,5 +1,6 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`,
-//! `/tier/orphans`, `/upgrade/status`. `cluster.rs`, `links.rs` and `recovery.rs` have more, and `access.rs` says who may use them.
+//! `/tier/orphans`, `/upgrade/status`. `cluster.rs`, `links.rs`, `recovery.rs` and `registry.rs` have more, and `access.rs` says who may use them.
+//! `schemas.rs` serves the schema registry's port, with the same TLS and users.
 
 mod access;
 mod admission;
@@ -12,6 +13,8 @@ mod origin;
 mod recovery;
 #[cfg(test)]
 mod reference;
+mod registry;
+mod schemas;
 mod unread;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,10 +39,10 @@ use strandline_security::SecurityProtocol;
 use strandline_tiering::orphans::OrphanScanError;
 use strandline_tiering::store;
 use strandline_types::BrokerId;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::access::{AccessControl, refused};
+pub(crate) use self::listener::HttpSockets;
 use self::listener::{Caller, HttpListener};
 use crate::admin::Observed;
 use crate::admin::home::{self, Home};
@@ -154,7 +157,7 @@ const LOOK: Duration = Duration::from_secs(5);
 /// Serves the pages until the process stops; `file` are its properties.
 pub(crate) async fn serve(
     pages: Arc<Pages>,
-    listener: TcpListener,
+    sockets: HttpSockets,
     file: BrokerConfig,
     stop: CancellationToken,
 ) {
@@ -166,10 +169,15 @@ pub(crate) async fn serve(
         authorization: Authorization::default(),
         checking: FairSlots::new(1, 1),
     });
-    let listener = HttpListener {
-        listener,
-        pages: pages.clone(),
-        disconnects,
+    let serve_on = async |listener, router| {
+        if let Some(listener) = listener {
+            let listener = HttpListener {
+                listener,
+                pages: control.pages.clone(),
+                disconnects: disconnects.clone(),
+            };
+            listener.serve(router, stop.clone()).await;
+        }
     };
     let router = Router::new()
         .route("/", get(home_page))
@@ -182,6 +190,7 @@ pub(crate) async fn serve(
         .merge(cluster::routes())
         .merge(links::routes())
         .merge(recovery::routes())
+        .merge(registry::routes())
         .layer(from_fn_with_state(control.clone(), access::admit))
         .with_state(pages);
     let router = if control.file.is_on(console::ENABLE) {
@@ -190,8 +199,9 @@ pub(crate) async fn serve(
     } else {
         router
     };
+    let schemas = serve_on(sockets.registry, schemas::routes(control.clone()));
     tokio::select! {
-        () = listener.serve(router, stop) => {}
+        _ = futures::future::join(serve_on(sockets.admin, router), schemas) => {}
         // A broker follows the files of all its listeners.
         () = follow_files(&control), if control.pages.is_controller_only => {}
         () = follow_keys(&control.pages.security) => {}

@@ -67,8 +67,22 @@ pub(crate) struct GroupDeletion {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct GroupsQuery {
     filter: String,
+    sort: GroupOrder,
     page: usize,
 }
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum GroupOrder {
+    #[default]
+    Name,
+    /// The largest first, and unknown ones last.
+    Lag,
+}
+
+/// A sort by lag reads the committed offsets of every group.
+const MAX_SORTED_GROUPS: usize = 5000;
+const GROUPS_PER_STEP: usize = 200;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -96,6 +110,9 @@ impl UserClient {
                 "partitions of {OFFSETS_TOPIC} have no leader, so their groups are missing"
             ));
         }
+        if matches!(query.sort, GroupOrder::Lag) {
+            self.sort_by_lag(&mut groups, &mut warnings).await?;
+        }
         let (groups, paging) = page_of(groups, query.page);
         let memberships = self.memberships(&groups, &mut warnings).await;
         let mut lags = self.lags(&groups, &memberships, &mut warnings).await;
@@ -104,6 +121,26 @@ impl UserClient {
             json!({"group": group, "topics": lag.topics(), "lag": lag.total()})
         });
         Ok(json!({"groups": rows.collect::<Vec<_>>(), "paging": paging, "warnings": warnings}))
+    }
+
+    async fn sort_by_lag(
+        &self,
+        groups: &mut [ListedGroup],
+        warnings: &mut Warnings,
+    ) -> Result<(), ConsoleError> {
+        if groups.len() > MAX_SORTED_GROUPS {
+            return Err(ConsoleError::Invalid(format!(
+                "at most {MAX_SORTED_GROUPS} groups are sorted by lag; narrow the list with a filter"
+            )));
+        }
+        let mut totals = std::collections::HashMap::new();
+        for step in groups.chunks(GROUPS_PER_STEP) {
+            let memberships = self.memberships(step, warnings).await;
+            let lags = self.lags(step, &memberships, warnings).await;
+            totals.extend(lags.into_iter().map(|(id, lag)| (id, lag.total())));
+        }
+        groups.sort_by_key(|group| std::cmp::Reverse(totals.get(&group.id).copied().flatten()));
+        Ok(())
     }
 
     pub async fn describe_group(self, query: GroupQuery) -> Reply {

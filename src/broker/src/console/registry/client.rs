@@ -1,17 +1,21 @@
-//! The settings of the schema registry, and the requests for one schema and its references.
+//! The registry of the console: the one that the broker's file names, or else the built-in one.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use reqwest::{Client, StatusCode, Url, redirect};
-use serde::Deserialize;
-use strandline_decode::{Schema, SchemaId};
+use reqwest::{StatusCode, Url};
+use strandline_api::registry::RegistryRequest;
+use strandline_decode::lookup::{Get, Lookup};
 use strandline_metadata::config::BrokerConfig;
+use strandline_metadata::registry::SCHEMAS_TOPIC;
 use strandline_node::config::{SettingsError, invalid, secret};
+use strandline_security::Secret;
+use strandline_security::http::{
+    Credentials, ReceiveError, Service, below, is_missing_in_registry,
+};
 use strandline_security::tls::TlsSource;
 use strandline_security::tls::client::ClientTls;
-use strandline_security::{Secret, http};
-use strandline_types::redact_url;
+
+use crate::console::UserClient;
 
 pub(in crate::console) const URL: &str = "strandline.console.schema.registry.url";
 const USER_INFO: &str = "strandline.console.schema.registry.basic.auth.user.info";
@@ -29,40 +33,26 @@ const TLS_KEYS: [&str; 4] = [
 /// For a schema and its references, at each address.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ADDRESSES: usize = 5;
-const MAX_REFERENCES: usize = 100;
+/// Enough for a list of 100 000 subjects.
+const MAX_LIST_BYTES: u64 = 8 << 20;
 /// JSON's escapes lengthen a schema.
-const MAX_RESPONSE_BYTES: u64 = 2 * Schema::MAX_TEXT_BYTES as u64;
+const MAX_SCHEMA_BYTES: u64 = 2 * strandline_decode::Schema::MAX_TEXT_BYTES as u64;
 
 pub(super) enum LookupError {
     /// No other schema would be served either.
     Unavailable(String),
+    Missing,
     Unusable(String),
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Registered {
-    schema: String,
-    /// Missing for Avro.
-    schema_type: Option<String>,
-    references: Option<Vec<Reference>>,
-}
-
-#[derive(Deserialize)]
-struct Reference {
-    name: String,
-    subject: String,
-    version: i32,
-}
-
-pub(crate) struct Registry {
+pub(crate) struct RegistrySettings {
     /// The instances of one registry, in the order in which they are tried.
     addresses: Vec<Url>,
-    credentials: Option<(String, Secret)>,
+    credentials: Option<Credentials>,
     tls: Option<TlsSource>,
 }
 
-impl Registry {
+impl RegistrySettings {
     /// `None` without an address. Reads files.
     pub fn of(file: &BrokerConfig) -> Result<Option<Self>, SettingsError> {
         let list = file.get(URL).unwrap_or_default();
@@ -70,7 +60,10 @@ impl Registry {
             .split(',')
             .map(str::trim)
             .filter(|text| !text.is_empty());
-        let addresses: Vec<_> = addresses.map(parse_address).collect::<Result<_, _>>()?;
+        let addresses: Vec<_> = addresses
+            .map(|text| Service::parse_address(text, USER_INFO))
+            .collect::<Result<_, _>>()
+            .map_err(|error| invalid(URL, error.to_string()))?;
         if addresses.is_empty() {
             return Ok(None);
         } else if addresses.len() > MAX_ADDRESSES {
@@ -83,7 +76,7 @@ impl Registry {
             let (user, password) = info
                 .split_once(':')
                 .ok_or_else(|| invalid(USER_INFO, "must be USER:PASSWORD"))?;
-            Ok::<_, SettingsError>((user.to_owned(), Secret::new(password)))
+            Ok::<_, SettingsError>(Credentials::Basic(user.to_owned(), Secret::new(password)))
         });
         let mut given = Vec::new();
         for key in TLS_KEYS {
@@ -112,150 +105,176 @@ impl Registry {
             tls: tls.transpose()?,
         }))
     }
+}
 
-    /// Blocks. Has a runtime of its own, because its thread may outlive the broker's.
-    pub(super) fn load(&self, id: SchemaId) -> Result<Schema, LookupError> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        let runtime = runtime.map_err(|error| LookupError::Unavailable(error.to_string()))?;
+enum Instance {
+    Remote(Service),
+    /// Requests are in the user's name.
+    BuiltIn(UserClient),
+}
+
+pub(super) struct Registry(Vec<Instance>);
+
+/// The kind of registry that a broker's console uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::console) enum RegistryKind {
+    Remote,
+    BuiltIn,
+}
+
+impl RegistryKind {
+    pub fn of(client: &UserClient) -> Option<Self> {
+        let settings = &client.services().node.settings;
+        if settings
+            .file()
+            .get(URL)
+            .is_some_and(|url| url.split(',').any(|one| !one.trim().is_empty()))
+        {
+            return Some(Self::Remote);
+        }
+        let is_enabled = settings.registry_listener().is_some()
+            || client.image().is_claimed_by_registry(SCHEMAS_TOPIC);
+        is_enabled.then_some(Self::BuiltIn)
+    }
+}
+
+impl Registry {
+    /// Secrets and certificates are read each time, so they can change without a restart. Blocks.
+    pub fn of(client: &UserClient) -> Result<Option<Self>, LookupError> {
+        let settings = RegistrySettings::of(&client.services().node.settings.file());
+        let Some(settings) =
+            settings.map_err(|error| LookupError::Unavailable(error.to_string()))?
+        else {
+            return Ok(
+                RegistryKind::of(client).map(|_| Self(vec![Instance::BuiltIn(client.clone())]))
+            );
+        };
+        let RegistrySettings {
+            addresses,
+            credentials,
+            tls,
+        } = settings;
+        let services = addresses.into_iter().map(|address| {
+            Service::new(address, tls.as_ref(), credentials.clone()).map(Instance::Remote)
+        });
+        Ok(Some(Self(services.collect::<Result<_, _>>().map_err(
+            |error| LookupError::Unavailable(error.to_string()),
+        )?)))
+    }
+
+    pub async fn get(&self, request: &Get) -> Result<Vec<u8>, LookupError> {
         let mut result = Err(LookupError::Unavailable("it has no address".into()));
-        for address in &self.addresses {
-            result = runtime.block_on(async {
-                let loaded =
-                    tokio::time::timeout(LOOKUP_TIMEOUT, self.load_from(address, id)).await;
-                let late = || format!("no response within {} s", LOOKUP_TIMEOUT.as_secs());
-                loaded.map_err(|_| LookupError::Unavailable(late()))?
-            });
+        for instance in &self.0 {
+            result = in_time(instance.get(request, MAX_LIST_BYTES)).await;
             if !matches!(result, Err(LookupError::Unavailable(_))) {
                 break;
             }
         }
-        // A DNS lookup may still be running.
-        runtime.shutdown_background();
-        let (root, references) = result?;
-        let schema_type = root.schema_type.as_deref().unwrap_or("AVRO");
-        Schema::parse(schema_type, &root.schema, &references)
-            .map_err(|error| LookupError::Unusable(error.to_string()))
+        result
     }
 
-    /// Returns the names and texts of the references too, each after its own references.
-    async fn load_from(
-        &self,
-        address: &Url,
-        id: SchemaId,
-    ) -> Result<(Registered, Vec<(String, String)>), LookupError> {
-        let client =
-            http::client_for(address, self.tls.as_ref()).map_err(LookupError::Unavailable)?;
-        let client = client.redirect(redirect::Policy::none()).build();
-        let client = client.map_err(|e| LookupError::Unavailable(http::describe(address, e)))?;
-        let mut root = self
-            .get(&client, below(address, id.path().split('/')))
-            .await?;
-        if root.schema_type.as_deref() == Some("JSON") {
-            return Ok((root, Vec::new()));
+    /// Fetches a schema and all its references from one instance.
+    pub async fn complete(&self, begin: impl Fn() -> Lookup) -> Result<Lookup, LookupError> {
+        let mut result = Err(LookupError::Unavailable("it has no address".into()));
+        for instance in &self.0 {
+            result = in_time(instance.complete(begin())).await;
+            if !matches!(result, Err(LookupError::Unavailable(_))) {
+                break;
+            }
         }
-        let mut bytes = root.schema.len();
-        let mut seen = BTreeSet::new();
-        let mut loaded = Vec::new();
-        let mut stack = vec![(None, root.references.take().unwrap_or_default())];
-        while let Some((_, waiting)) = stack.last_mut() {
-            let Some(Reference {
-                name,
-                subject,
-                version,
-            }) = waiting.pop()
-            else {
-                loaded.extend(stack.pop().and_then(|(complete, _)| complete));
-                continue;
-            };
-            if !seen.insert((subject.clone(), version)) {
-                continue;
-            }
-            if seen.len() > MAX_REFERENCES || bytes > Schema::MAX_TEXT_BYTES {
-                return Err(LookupError::Unusable(format!(
-                    "it has more than {MAX_REFERENCES} references, or they are too large"
-                )));
-            }
-            let mut url = below(
-                address,
-                ["subjects", &subject, "versions", &version.to_string()],
-            );
-            // Records outlive the soft deletion of their schemas.
-            url.set_query(Some("deleted=true"));
-            let found = self.get(&client, url).await.map_err(|error| match error {
-                LookupError::Unusable(reason) => {
-                    LookupError::Unusable(format!("its reference {name}: {reason}"))
+        result
+    }
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T, LookupError>>) -> Result<T, LookupError> {
+    let late =
+        |_| LookupError::Unavailable(format!("no response within {} s", LOOKUP_TIMEOUT.as_secs()));
+    tokio::time::timeout(LOOKUP_TIMEOUT, work)
+        .await
+        .map_err(late)?
+}
+
+impl Instance {
+    async fn complete(&self, mut lookup: Lookup) -> Result<Lookup, LookupError> {
+        while let Some(request) = lookup.request() {
+            let response = match self.send(request, MAX_SCHEMA_BYTES).await? {
+                (status, _) if lookup.is_refusal_harmless(status.as_u16()) => {
+                    Err(LookupError::Missing)
                 }
-                error @ LookupError::Unavailable(_) => error,
-            })?;
-            bytes += name.len() + found.schema.len();
-            stack.push((
-                Some((name, found.schema)),
-                found.references.unwrap_or_default(),
-            ));
+                (status, body) => body_of(status, body),
+            };
+            let response = match response {
+                Ok(body) => Ok(body),
+                Err(LookupError::Missing) if matches!(self, Self::BuiltIn(_)) => Err(format!(
+                    "the built-in registry does not have it; for another registry, set {URL}"
+                )),
+                Err(LookupError::Missing) => Err("the registry does not have it".into()),
+                Err(error) => return Err(error),
+            };
+            lookup
+                .receive(response.map_err(strandline_decode::DecodeError::new))
+                .map_err(|error| LookupError::Unusable(error.to_string()))?;
         }
-        Ok((root, loaded))
+        Ok(lookup)
     }
 
-    async fn get(&self, client: &Client, url: Url) -> Result<Registered, LookupError> {
-        let mut request = client.get(url.clone());
-        if let Some((user, password)) = &self.credentials {
-            request = request.basic_auth(user, Some(password.expose()));
-        }
-        let (status, body) = match http::receive(&url, request, MAX_RESPONSE_BYTES).await {
-            Ok(response) => response,
-            Err(error @ http::ReceiveError::TooLong(_)) => {
-                return Err(LookupError::Unusable(error.to_string()));
+    async fn get(&self, request: &Get, max_bytes: u64) -> Result<Vec<u8>, LookupError> {
+        let (status, body) = self.send(request, max_bytes).await?;
+        body_of(status, body)
+    }
+
+    async fn send(
+        &self,
+        request: &Get,
+        max_bytes: u64,
+    ) -> Result<(StatusCode, Vec<u8>), LookupError> {
+        Ok(match self {
+            Self::Remote(service) => match service
+                .get(&request.segments, &request.query, max_bytes)
+                .await
+            {
+                Ok(response) => response,
+                Err(error @ ReceiveError::TooLong(_)) => {
+                    return Err(LookupError::Unusable(error.to_string()));
+                }
+                Err(error) => return Err(LookupError::Unavailable(error.to_string())),
+            },
+            Self::BuiltIn(client) => {
+                let root = Url::parse("http://localhost")
+                    .map_err(|error| LookupError::Unavailable(error.to_string()))?;
+                let url = below(root, &request.segments, &request.query);
+                let target = format!("{}?{}", url.path(), url.query().unwrap_or_default());
+                let request = RegistryRequest::api("GET", &target, Vec::new());
+                let response = client.handler.call_registry(&client.peer, &request).await;
+                (
+                    StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY),
+                    response.body.into_bytes(),
+                )
             }
-            Err(error) => return Err(LookupError::Unavailable(error.to_string())),
-        };
-        // The body is not shown: every reader of a topic would see it.
-        match status {
-            StatusCode::OK => serde_json::from_slice(&body).map_err(|_| {
-                LookupError::Unavailable(format!("the response is no schema; check {URL}"))
-            }),
-            StatusCode::NOT_FOUND if is_registry_error(&body) => Err(LookupError::Unusable(
-                "the registry does not have it".into(),
-            )),
-            StatusCode::FORBIDDEN | StatusCode::INTERNAL_SERVER_ERROR | StatusCode::BAD_REQUEST => {
-                Err(LookupError::Unusable(format!(
-                    "the registry responds with {status}"
-                )))
-            }
-            StatusCode::UNAUTHORIZED => Err(LookupError::Unavailable(format!(
-                "{status}; check {USER_INFO}"
-            ))),
-            _ if status.is_server_error() => Err(LookupError::Unavailable(status.to_string())),
-            _ => Err(LookupError::Unavailable(format!("{status}; check {URL}"))),
+        })
+    }
+}
+
+/// The body of an error is not shown: every reader of a topic would see it.
+fn body_of(status: StatusCode, body: Vec<u8>) -> Result<Vec<u8>, LookupError> {
+    match status {
+        StatusCode::OK if serde_json::from_slice::<serde::de::IgnoredAny>(&body).is_ok() => {
+            Ok(body)
         }
+        StatusCode::OK => Err(LookupError::Unavailable(format!(
+            "the response is no schema; check {URL}"
+        ))),
+        StatusCode::NOT_FOUND if is_missing_in_registry(&body) => Err(LookupError::Missing),
+        StatusCode::FORBIDDEN
+        | StatusCode::INTERNAL_SERVER_ERROR
+        | StatusCode::BAD_REQUEST
+        | StatusCode::UNPROCESSABLE_ENTITY => Err(LookupError::Unusable(format!(
+            "the registry responds with {status}"
+        ))),
+        StatusCode::UNAUTHORIZED => Err(LookupError::Unavailable(format!(
+            "{status}; check {USER_INFO}"
+        ))),
+        _ if status.is_server_error() => Err(LookupError::Unavailable(status.to_string())),
+        _ => Err(LookupError::Unavailable(format!("{status}; check {URL}"))),
     }
-}
-
-/// The codes 404xx name a missing subject, version or schema. A plain 404 is for a wrong path.
-fn is_registry_error(body: &[u8]) -> bool {
-    let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
-    let code = body.get("error_code").and_then(serde_json::Value::as_i64);
-    code.is_some_and(|code| (40_400..40_500).contains(&code))
-}
-
-fn parse_address(text: &str) -> Result<Url, SettingsError> {
-    let wrong = |reason: &str| invalid(URL, format!("{}: {reason}", redact_url(text)));
-    let url = Url::parse(text)
-        .ok()
-        .filter(|url| matches!(url.scheme(), "http" | "https"));
-    let url = url.ok_or_else(|| wrong("is no URL that begins with http:// or https://"))?;
-    if !url.username().is_empty() || url.password().is_some() {
-        return Err(wrong(&format!("credentials belong in {USER_INFO}")));
-    }
-    Ok(url)
-}
-
-/// Escapes each segment, so that a subject cannot lead to another path.
-fn below<'a>(address: &Url, segments: impl IntoIterator<Item = &'a str>) -> Url {
-    let mut url = address.clone();
-    if let Ok(mut path) = url.path_segments_mut() {
-        path.pop_if_empty().extend(segments);
-    }
-    url
 }

@@ -1,17 +1,22 @@
-//! The schemas of a Confluent-compatible registry, by id. Only the broker's file names the registry.
+//! The schemas of the built-in registry or of a Confluent-compatible one, by id. Only the broker's file
+//! names another registry.
 
 mod client;
+mod subjects;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use moka::sync::Cache;
+use strandline_decode::lookup::Lookup;
 use strandline_decode::{DecodeError, Schema, SchemaId};
-use strandline_metadata::config::BrokerConfig;
+use tokio::runtime::Handle;
 
-use self::client::LookupError;
-pub(crate) use self::client::Registry;
+pub(crate) use self::client::RegistrySettings;
 pub(super) use self::client::URL;
+use self::client::{LookupError, Registry, RegistryKind};
+pub(super) use self::subjects::SchemaChoice;
+use super::UserClient;
 
 pub(super) const MAX_CACHED_BYTES: usize = 64 << 20;
 const ENTRY_BYTES: usize = 1 << 10;
@@ -20,12 +25,16 @@ const MAX_CACHED_FAILURES: u64 = 10_000;
 const SCHEMA_LIFETIME: Duration = Duration::from_secs(300);
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 
+/// The user for the built-in registry, whose ACLs decide. The subject for another, whose contexts
+/// each have their own ids.
+type Key = (String, SchemaId);
+
 /// Clones share their entries.
 #[derive(Clone)]
 pub(crate) struct SchemaCache {
-    schemas: Cache<SchemaId, Arc<Schema>>,
+    schemas: Cache<Key, Arc<Schema>>,
     /// Under `None` is the reason why the whole registry is unavailable.
-    failures: Cache<Option<SchemaId>, DecodeError>,
+    failures: Cache<Option<Key>, DecodeError>,
 }
 
 impl Default for SchemaCache {
@@ -48,48 +57,89 @@ pub(super) fn weight(schema: &Schema) -> usize {
     ENTRY_BYTES + schema.memory_bytes()
 }
 
-impl SchemaCache {
-    pub(super) fn cached(&self, id: SchemaId) -> Option<Arc<Schema>> {
-        self.schemas.get(&id)
+/// The schemas that one user gets.
+pub(super) struct Schemas {
+    cache: SchemaCache,
+    client: UserClient,
+    kind: RegistryKind,
+    runtime: Handle,
+}
+
+impl Schemas {
+    /// `None` without a registry.
+    pub fn of(client: &UserClient, cache: SchemaCache) -> Option<Self> {
+        Some(Self {
+            kind: RegistryKind::of(client)?,
+            cache,
+            client: client.clone(),
+            runtime: Handle::current(),
+        })
     }
 
-    pub(super) fn is_registry_unavailable(&self) -> bool {
-        self.failures.contains_key(&None)
+    fn key(&self, id: SchemaId, subject: &str) -> Key {
+        let peer = &self.client.peer;
+        match self.kind {
+            RegistryKind::Remote => (subject.to_owned(), id),
+            RegistryKind::BuiltIn => (format!("{} {}", peer.host, peer.principal), id),
+        }
+    }
+
+    pub fn cached(&self, id: SchemaId, subject: &str) -> Option<Arc<Schema>> {
+        self.cache.schemas.get(&self.key(id, subject))
+    }
+
+    pub fn is_registry_unavailable(&self) -> bool {
+        self.cache.failures.contains_key(&None)
     }
 
     /// Asks the registry, unless that has just failed. Blocks.
-    pub(super) fn look_up(
-        &self,
-        config: &BrokerConfig,
-        id: SchemaId,
-    ) -> Result<Arc<Schema>, DecodeError> {
-        if let Some(failure) = self
-            .failures
-            .get(&Some(id))
-            .or_else(|| self.failures.get(&None))
+    pub fn look_up(&self, id: SchemaId, subject: &str) -> Result<Arc<Schema>, DecodeError> {
+        let SchemaCache { schemas, failures } = &self.cache;
+        let key = self.key(id, subject);
+        if let Some(failure) = failures
+            .get(&Some(key.clone()))
+            .or_else(|| failures.get(&None))
         {
             return Err(failure);
         }
-        // Secrets and certificates are read for each lookup, so they can change without a restart.
-        let loaded = match Registry::of(config) {
-            Ok(Some(registry)) => registry.load(id),
-            Ok(None) => Err(LookupError::Unavailable(format!("{URL} is not set"))),
-            Err(error) => Err(LookupError::Unavailable(error.to_string())),
-        };
-        let (key, reason) = match loaded {
+        let (key, reason) = match self.load(id, subject.to_owned()) {
             Ok(schema) => {
                 let schema = Arc::new(schema);
-                self.schemas.insert(id, schema.clone());
+                schemas.insert(key, schema.clone());
                 return Ok(schema);
             }
             Err(LookupError::Unavailable(reason)) => (
                 None,
                 format!("the schema registry is unavailable: {reason}"),
             ),
-            Err(LookupError::Unusable(reason)) => (Some(id), format!("schema {id}: {reason}")),
+            Err(LookupError::Missing) => (
+                Some(key),
+                format!("schema {id}: the registry does not have it"),
+            ),
+            Err(LookupError::Unusable(reason)) => (Some(key), format!("schema {id}: {reason}")),
         };
         let failure = DecodeError::new(reason);
-        self.failures.insert(key, failure.clone());
+        failures.insert(key, failure.clone());
         Err(failure)
+    }
+
+    fn load(&self, id: SchemaId, subject: String) -> Result<Schema, LookupError> {
+        let registry = Registry::of(&self.client)?
+            .ok_or_else(|| LookupError::Unavailable(format!("{URL} is not set")))?;
+        // This thread may outlive the runtime, so it only waits for a task.
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        #[expect(clippy::disallowed_methods, reason = "ends with the lookup's deadline")]
+        self.runtime.spawn(async move {
+            sender
+                .send(registry.complete(|| Lookup::by_id(id, &subject)).await)
+                .is_ok()
+        });
+        let lookup = receiver
+            .blocking_recv()
+            .map_err(|_| LookupError::Unavailable("the broker stops".into()))??;
+        let (_, schema) = lookup
+            .finish()
+            .map_err(|error| LookupError::Unusable(error.to_string()))?;
+        Ok(schema)
     }
 }

@@ -4,13 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
-use strandline_decode::{DecodeError, Decoded, Frame, Schema, SchemaId, internal, scalar};
-use strandline_metadata::config::BrokerConfig;
+use strandline_decode::{Dates, DecodeError, Decoded, Frame, Schema, SchemaId, internal, scalar};
 use strandline_types::is_internal_topic;
 use strandline_wire::batch::RecordView;
 
-use crate::console::SchemaCache;
-use crate::console::registry::{MAX_CACHED_BYTES, URL, weight};
+use crate::console::registry::{MAX_CACHED_BYTES, Schemas, URL, weight};
 
 /// Binary records without a schema can look like any number of ids. The limit holds for each [`Lookups`].
 const MAX_FAILED_LOOKUPS: usize = 100;
@@ -34,6 +32,7 @@ pub(super) enum Format {
 pub(super) struct Formats {
     key: Format,
     value: Format,
+    dates: Dates,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -61,27 +60,31 @@ pub(super) type Decoding = Option<Result<Decoded, DecodeError>>;
 pub(super) struct Decoder {
     internal_topic: Option<Arc<str>>,
     formats: Formats,
-    /// With the broker's file, if that names a registry.
-    registry: Option<(SchemaCache, BrokerConfig)>,
-    schemas: HashMap<SchemaId, Arc<Schema>>,
+    topic: Arc<str>,
+    registry: Option<Schemas>,
+    schemas: HashMap<(Part, SchemaId), Arc<Schema>>,
     schema_bytes: usize,
-    failures: HashMap<SchemaId, DecodeError>,
+    failures: HashMap<(Part, SchemaId), DecodeError>,
     failed_lookups: HashMap<Lookups, usize>,
     was_unavailable: bool,
 }
 
 impl Decoder {
-    pub fn new(topic: &Arc<str>, formats: Formats, cache: SchemaCache, file: BrokerConfig) -> Self {
-        let has_registry = file.get(URL).is_some_and(|url| !url.trim().is_empty());
+    pub fn new(topic: &Arc<str>, formats: Formats, registry: Option<Schemas>) -> Self {
         Self {
             internal_topic: is_internal_topic(topic).then(|| topic.clone()),
             formats,
-            registry: has_registry.then_some((cache, file)),
+            topic: topic.clone(),
+            registry,
             ..Self::default()
         }
     }
 
     pub fn decode(&mut self, record: &RecordView<'_>, part: Part) -> Decoding {
+        self.decode_with(record, part, self.formats.dates)
+    }
+
+    pub fn decode_with(&mut self, record: &RecordView<'_>, part: Part, dates: Dates) -> Decoding {
         let bytes = part.of(record)?;
         let (format, id_header): (_, &[u8]) = match part {
             Part::Key => (self.formats.key, b"__key_schema_id"),
@@ -106,7 +109,7 @@ impl Decoder {
                 let guess = scalar::guess(bytes).filter(|_| header.is_none());
                 match Frame::of(bytes, header.and_then(|(_, value)| value)) {
                     Some(frame) if self.registry.is_some() => {
-                        let decoded = self.decode_frame(&frame, (part, guess.is_some()));
+                        let decoded = self.decode_frame(&frame, (part, guess.is_some()), dates);
                         let guess = guess.filter(|_| !self.was_unavailable);
                         Some(decoded.or_else(|error| guess.ok_or(error)))
                     }
@@ -122,9 +125,10 @@ impl Decoder {
         &mut self,
         frame: &Frame<'_>,
         lookups: Lookups,
+        dates: Dates,
     ) -> Result<Decoded, DecodeError> {
         let schema = self.schema(frame.id, lookups)?;
-        schema.decode(frame).map_err(|error| {
+        schema.decode_with(frame, dates).map_err(|error| {
             DecodeError::new(format!(
                 "not readable as {} with schema {}: {error}",
                 schema.format(),
@@ -134,9 +138,10 @@ impl Decoder {
     }
 
     fn schema(&mut self, id: SchemaId, lookups: Lookups) -> Result<Arc<Schema>, DecodeError> {
-        if let Some(schema) = self.schemas.get(&id) {
+        let key = (lookups.0, id);
+        if let Some(schema) = self.schemas.get(&key) {
             return Ok(schema.clone());
-        } else if let Some(failure) = self.failures.get(&id) {
+        } else if let Some(failure) = self.failures.get(&key) {
             return Err(failure.clone());
         }
         let unasked = || {
@@ -144,15 +149,19 @@ impl Decoder {
                 "schema {id} was not looked up, because {MAX_FAILED_LOOKUPS} other lookups have failed"
             ))
         };
-        let (cache, file) = self.registry.as_ref().ok_or_else(unasked)?;
+        let cache = self.registry.as_ref().ok_or_else(unasked)?;
+        let subject = match lookups.0 {
+            Part::Key => format!("{}-key", self.topic),
+            Part::Value => format!("{}-value", self.topic),
+        };
         let failed = self.failed_lookups.entry(lookups).or_default();
-        let schema = match cache.cached(id) {
+        let schema = match cache.cached(id, &subject) {
             Some(schema) => schema,
             None if *failed >= MAX_FAILED_LOOKUPS => return Err(unasked()),
-            None => cache.look_up(file, id).inspect_err(|failure| {
+            None => cache.look_up(id, &subject).inspect_err(|failure| {
                 *failed += 1;
                 self.was_unavailable |= cache.is_registry_unavailable();
-                self.failures.insert(id, failure.clone());
+                self.failures.insert(key, failure.clone());
             })?,
         };
         self.schema_bytes += weight(&schema);
@@ -160,7 +169,7 @@ impl Decoder {
             self.schemas.clear();
             self.schema_bytes = weight(&schema);
         }
-        self.schemas.insert(id, schema.clone());
+        self.schemas.insert(key, schema.clone());
         Ok(schema)
     }
 }

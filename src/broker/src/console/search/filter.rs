@@ -1,13 +1,15 @@
 //! The test of a search for each record. The test sees decoded keys and values.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::cmp::Ordering;
 
 use serde::Deserialize;
 use strandline_decode::json::is_json;
-use strandline_decode::{DecodeError, FieldPath};
+use strandline_decode::{Dates, DecodeError, FieldPath};
 use strandline_wire::batch::RecordView;
 
+use super::comparison::{Number, Operand, is_ambiguous_number};
 use super::decoder::{Decoder, Part};
 use super::pattern::{Pattern, shown_json};
 use crate::console::ConsoleError;
@@ -51,6 +53,7 @@ enum Comparison {
 
 pub(super) struct Filter {
     test: ValueTest,
+    dates: Dates,
     field: Option<RecordField>,
     path: Option<(String, FieldPath)>,
     /// Whether any record has had the field.
@@ -93,11 +96,32 @@ impl Filter {
                 return Err(ConsoleError::Invalid(reason.into()));
             }
         };
+        if matches!(query.comparison, Comparison::Less | Comparison::Greater)
+            && is_ambiguous_number(&query.pattern)
+        {
+            let reason = "write the filter's number with digits and a decimal point only, such as 1000 or 1.5";
+            return Err(ConsoleError::Invalid(reason.into()));
+        }
+        let operand = Operand::of(&query.pattern);
+        // A number that may mean a year or a day is not compared with a time's stored number.
+        let digits = query.pattern.trim().len();
+        let is_year = match query.comparison {
+            Comparison::Contains => digits <= 4,
+            Comparison::Less | Comparison::Greater => [4, 8].contains(&digits),
+            Comparison::Equals | Comparison::Differs => false,
+        };
+        let is_number = matches!(operand, Operand::Number(_)) && !is_year;
         Ok(Self {
+            dates: if is_number {
+                Dates::Numbers
+            } else {
+                Dates::Text
+            },
             test: ValueTest {
                 comparison: query.comparison,
                 pattern,
-                number: Number::parse(query.pattern.trim()),
+                operand,
+                mismatch: Cell::new(None),
                 structure: (query.pattern.trim_start().starts_with(['{', '['])
                     && is_json(query.pattern.as_bytes()))
                 .then(|| shown_json(query.pattern.as_bytes(), usize::MAX)),
@@ -123,7 +147,7 @@ impl Filter {
             let Some(bytes) = part.of(record).filter(|_| is_wanted) else {
                 continue;
             };
-            let decoded = decoder.decode(record, part).transpose();
+            let decoded = decoder.decode_with(record, part, self.dates).transpose();
             let decoded = decoded.unwrap_or_else(|error| {
                 failure = Some(error);
                 None
@@ -155,8 +179,20 @@ impl Filter {
             }
         }
         self.has_seen_path |= verdict.has_value;
+        // Without a field, most keys and headers are of another kind.
+        let mismatch = self
+            .test
+            .mismatch
+            .take()
+            .filter(|_| self.path.is_some() || self.field.is_some());
+        if let Some(kind) = mismatch.filter(|_| failure.is_none() && self.undecoded.is_none()) {
+            failure = Some(DecodeError::new(format!(
+                "a value is {kind}, which cannot be compared with the filter, {}; write numbers as 1000.5, and times as 2026-12-30 or 2026-12-30T18:30Z",
+                self.test.operand.kind()
+            )));
+        }
         let is_match = match self.test.comparison {
-            Comparison::Differs => verdict.has_value && !verdict.has_hit,
+            Comparison::Differs => verdict.has_value && !verdict.has_hit && mismatch.is_none(),
             _ => verdict.has_hit,
         };
         if !is_match && self.undecoded.is_none() {
@@ -180,15 +216,18 @@ struct ValueTest {
     comparison: Comparison,
     pattern: Pattern,
     text: String,
-    number: Option<Number>,
+    operand: Operand,
+    /// The kind of a value that could not be compared with the operand.
+    mismatch: Cell<Option<&'static str>>,
     /// If the text is an object or an array.
     structure: Option<Vec<u8>>,
 }
 
 impl ValueTest {
     fn may_hit_value_of(&self, json: &[u8]) -> bool {
-        match (self.comparison, &self.number) {
-            (Comparison::Contains, _) | (Comparison::Equals, None) => {
+        match (self.comparison, &self.operand) {
+            (Comparison::Contains, _) => self.pattern.may_be_in_value_of(json),
+            (Comparison::Equals, Operand::Text) if !is_ambiguous_number(&self.text) => {
                 self.pattern.may_be_in_value_of(json)
             }
             _ => true,
@@ -238,21 +277,64 @@ impl ValueTest {
         }
     }
 
-    /// A string is equal only to the same text. Decimals are strings, so it is ordered as a number if
-    /// the pattern is one.
+    /// A string is equal only to the same text, or to the same time. Decimals are strings, so a string
+    /// is ordered as a number if it is one.
     fn hits_string(&self, text: &str) -> bool {
-        match self.comparison {
-            Comparison::Less | Comparison::Greater if self.number.is_some() => {
-                self.hits_number(text)
+        let is_ordered = matches!(self.comparison, Comparison::Less | Comparison::Greater);
+        let is_time = matches!(self.operand, Operand::Time(_) | Operand::TimeOfDay(_));
+        if !is_ordered && (text == self.text || !is_time) {
+            return text == self.text;
+        }
+        let value = Operand::of(text);
+        let is_hit = match (&value, &self.operand) {
+            (Operand::Number(value), Operand::Number(wanted)) => {
+                Some(self.accepts(value.compare(wanted)))
             }
-            _ => self.accepts(text.cmp(&self.text)),
+            (Operand::Time(value), Operand::Time(wanted)) if is_ordered => {
+                value.compare(wanted).map(|ordering| self.accepts(ordering))
+            }
+            (Operand::Time(value), Operand::Time(wanted)) => value.equals(wanted),
+            (Operand::TimeOfDay(value), Operand::TimeOfDay(wanted)) => {
+                Some(self.accepts(value.cmp(wanted)))
+            }
+            // An amount with its unit is no text.
+            (Operand::Number(_), Operand::Text)
+                if self.text.contains(|c: char| c.is_ascii_digit()) =>
+            {
+                None
+            }
+            // Some names of a field may be digits.
+            (Operand::Text | Operand::Number(_), Operand::Text) => {
+                Some(self.accepts(text.cmp(&self.text)))
+            }
+            _ if !is_ordered || text.is_empty() => Some(false),
+            _ => None,
+        };
+        is_hit.unwrap_or_else(|| self.note_mismatch(&value))
+    }
+
+    /// `json` is no string.
+    fn hits_number(&self, json: &str) -> bool {
+        let Some(value) = Number::parse(json) else {
+            return false;
+        };
+        let is_ordered = matches!(self.comparison, Comparison::Less | Comparison::Greater);
+        match &self.operand {
+            Operand::Number(wanted) => self.accepts(value.compare(wanted)),
+            Operand::Text if !is_ordered && !is_ambiguous_number(&self.text) => false,
+            Operand::Text | Operand::Time(_) | Operand::TimeOfDay(_) => {
+                self.note_mismatch(&Operand::Number(value))
+            }
         }
     }
 
-    fn hits_number(&self, text: &str) -> bool {
-        let wanted = self.number.as_ref();
-        let ordering = wanted.and_then(|wanted| Some(Number::parse(text)?.compare(wanted)));
-        ordering.is_some_and(|ordering| self.accepts(ordering))
+    /// Always `false`.
+    fn note_mismatch(&self, value: &Operand) -> bool {
+        self.mismatch.set(Some(match (value, &self.operand) {
+            (Operand::Time(_), Operand::Time(_)) => "a time without a zone",
+            _ => value.kind(),
+        }));
+        false
     }
 
     fn accepts(&self, ordering: Ordering) -> bool {
@@ -261,42 +343,5 @@ impl ValueTest {
             Comparison::Greater => ordering.is_gt(),
             _ => ordering.is_eq(),
         }
-    }
-}
-
-/// A decimal number. Ids and amounts exceed the precision of a float.
-struct Number {
-    sign: Ordering,
-    /// The position of the first digit, and the digits without zeros at either end.
-    magnitude: (i64, String),
-}
-
-impl Number {
-    fn parse(text: &str) -> Option<Self> {
-        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let digits = [whole, fraction].concat();
-        if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-            return None;
-        }
-        let digits = digits.trim_start_matches('0');
-        let exponent = i64::from(exponent.parse::<i32>().ok()?);
-        let position = exponent + digits.len() as i64 - fraction.len() as i64;
-        let sign = match digits {
-            "" => Ordering::Equal,
-            _ if text.starts_with('-') => Ordering::Less,
-            _ => Ordering::Greater,
-        };
-        let magnitude = (position, digits.trim_end_matches('0').to_owned());
-        Some(Self { sign, magnitude })
-    }
-
-    fn compare(&self, other: &Self) -> Ordering {
-        self.sign.cmp(&other.sign).then_with(|| match self.sign {
-            Ordering::Less => other.magnitude.cmp(&self.magnitude),
-            Ordering::Equal => Ordering::Equal,
-            Ordering::Greater => self.magnitude.cmp(&other.magnitude),
-        })
     }
 }

@@ -3,6 +3,7 @@
 //! The broker keeps no state between searches. A response has the offset ranges that are left, and
 //! a request with these ranges continues without a gap or a repeat.
 
+mod comparison;
 mod decoder;
 mod fetch;
 mod filter;
@@ -31,6 +32,7 @@ use self::filter::{Filter, FilterQuery};
 use self::merge::{Direction, Merge, UnreadRange};
 use self::scan::Scanner;
 use super::offsets::{Isolation, Seek, partitions_of};
+use super::registry::Schemas;
 use super::warnings::Warnings;
 use super::{ConsoleError, Reply, SchemaCache, UserClient};
 
@@ -102,9 +104,8 @@ impl UserClient {
         let topic = self.same_topic(&search.topic, search.topic_id)?;
         let mut warnings = Warnings::default();
         search.validate()?;
-        let file = self.services().node.settings.file();
         let mut scanner = Scanner {
-            decoder: Decoder::new(&topic.name, search.formats, schemas, file),
+            decoder: Decoder::new(&topic.name, search.formats, Schemas::of(&self, schemas)),
             filter: search.filter.take().map(Filter::new).transpose()?,
             direction: search.direction,
             limit: search.limit as usize,

@@ -31,6 +31,8 @@ struct DecodedExcerpt {
     /// Before truncation.
     size: usize,
     is_truncated: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_id: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -78,6 +80,7 @@ fn decoded_excerpt(
                 text: shown.unwrap_or_default().to_owned(),
                 size: decoded.text.len(),
                 is_truncated: decoded.text.len() > max_bytes,
+                schema_id: decoded.schema.map(|id| id.to_string()),
             });
         }
     }

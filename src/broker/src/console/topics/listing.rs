@@ -47,6 +47,8 @@ struct TopicRow {
     id: Uuid,
     internal: bool,
     tiered: bool,
+    /// The link that writes a mirror.
+    link: Option<String>,
     partitions: usize,
     replication_factor: usize,
     under_replicated: usize,
@@ -74,6 +76,7 @@ impl TopicRow {
             id: topic.id.0,
             internal: is_internal_topic(&topic.name),
             tiered: image.is_tiered(topic.id),
+            link: crate::console::denials::link_of(image, topic.id).map(str::to_owned),
             partitions: topic.partitions.len(),
             replication_factor: topic.replication_factor(),
             under_replicated: states()

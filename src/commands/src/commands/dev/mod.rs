@@ -15,6 +15,7 @@ use std::process::ExitCode;
 use strandline_broker::Server;
 use strandline_broker::settings::Settings;
 use strandline_client::Cluster;
+use strandline_tools::registry::REGISTRY_VARIABLE;
 use strandline_tools::{BOOTSTRAP_VARIABLE, client_options, set_scram_password};
 use strandline_types::validate_topic_name;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,8 @@ use crate::http_get::HTTP_VARIABLE;
 use crate::stop_signal::StopSignal;
 
 const FREE_PORT: &str = "127.0.0.1:0";
+const REGISTRY_ADDRESS: &str = "127.0.0.1:9681";
+const REGISTRY_PORT: &str = ":9681";
 
 #[derive(clap::Args)]
 pub struct Dev {
@@ -37,6 +40,10 @@ pub struct Dev {
     /// a command.
     #[arg(long)]
     http: Option<String>,
+    /// Address of the schema registry, or `none`. Default: 127.0.0.1:9681, or a free port with a command, with --http, or if
+    /// that port is taken.
+    #[arg(long)]
+    registry: Option<String>,
     /// The directory for all data. Default: .strandline, or a temporary directory with a command.
     #[arg(long)]
     data: Option<PathBuf>,
@@ -54,7 +61,7 @@ pub struct Dev {
     /// A topic to create. Several are separated by commas, or repeat the option.
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_delimiter = ',', value_parser = parse_topic)]
     topics: Vec<(String, Option<i32>)>,
-    /// Runs this command with BOOTSTRAP_SERVERS, STRANDLINE_BOOTSTRAP_SERVER and STRANDLINE_HTTP set and without a saved connection, and exits with its status. --secure also sets
+    /// Runs this command with BOOTSTRAP_SERVERS, STRANDLINE_BOOTSTRAP_SERVER and STRANDLINE_HTTP set and without a saved connection, and exits with its status. SCHEMA_REGISTRY_URL is set unless it has a value. --secure also sets
     /// CLIENT_PROPERTIES, SSL_CA_LOCATION, SASL_USERNAME and SASL_PASSWORD.
     #[arg(last = true)]
     command: Vec<OsString>,
@@ -102,6 +109,20 @@ impl Dev {
         self.http.as_deref().unwrap_or(default)
     }
 
+    /// Never 8081, where users start another registry. A taken port must not fail a start that needs no registry.
+    fn registry(&self) -> &str {
+        self.registry.as_deref().unwrap_or_else(|| {
+            let is_default = !self.has_command()
+                && self.http.is_none()
+                && !self.listen().ends_with(REGISTRY_PORT);
+            if is_default && std::net::TcpListener::bind(REGISTRY_ADDRESS).is_ok() {
+                REGISTRY_ADDRESS
+            } else {
+                FREE_PORT
+            }
+        })
+    }
+
     pub async fn run(&self, signal: Option<StopSignal>) -> Result<ExitCode, String> {
         if self.has_command() {
             return self.run_command().await;
@@ -133,6 +154,7 @@ impl Dev {
             shortest_name(&binary),
             address,
             &prepared.url(broker.http_address()),
+            &prepared.url(broker.registry_address().map(reachable)),
             &prepared.data,
             &remote.unwrap_or_default(),
             prepared.client_config(),
@@ -179,6 +201,12 @@ impl Dev {
                     prepared.url(broker.http_address().map(reachable)),
                 ),
             ];
+            if std::env::var_os(REGISTRY_VARIABLE).is_none_or(|url| url.is_empty()) {
+                let address = broker.registry_address().map(reachable);
+                variables.extend(
+                    address.map(|address| (REGISTRY_VARIABLE, prepared.url(Some(address)))),
+                );
+            }
             variables.extend(prepared.secured.iter().flat_map(Secured::variables));
             child::run(&self.command, variables, &broker, &mut signals).await
         };

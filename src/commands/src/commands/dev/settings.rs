@@ -30,7 +30,7 @@ const STORE_ACCESS: [&str; 4] = ["endpoint", "region", "access.key.id", "secret.
 
 /// The parts of the keys that choose directories, stores, listeners, security and the quorum. A shell
 /// may have such variables for another broker, whose data `dev` must not touch.
-const RESERVED: [&str; 24] = [
+const RESERVED: [&str; 25] = [
     ".dir.",
     ".dirs.",
     ".file.",
@@ -41,6 +41,7 @@ const RESERVED: [&str; 24] = [
     ".listeners.",
     ".http.",
     ".console.",
+    ".anonymous.",
     ".ssl.",
     ".sasl.",
     ".security.",
@@ -110,6 +111,7 @@ impl Given {
         own.extend([
             ("listeners", format!("{protocol}://{}", dev.listen())),
             ("strandline.http.listener", dev.http().to_owned()),
+            ("strandline.registry.listener", dev.registry().to_owned()),
             (
                 "strandline.remote.store.url",
                 format!("file://{}", path("remote")),

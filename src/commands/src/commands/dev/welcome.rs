@@ -19,6 +19,7 @@ pub(super) fn welcome(
     binary: &Path,
     address: SocketAddr,
     http: &str,
+    registry: &str,
     data: &Path,
     remote: &str,
     config: Option<&Path>,
@@ -35,12 +36,16 @@ pub(super) fn welcome(
     let console = console
         .replace("//0.0.0.0:", "//127.0.0.1:")
         .replace("//[::]:", "//[::1]:");
+    let registry = match registry {
+        "" => String::new(),
+        url => format!("Schema registry: {url}\n"),
+    };
     let config = config.map_or(String::new(), |path| {
         format!(" --command-config {}", quoted(&path.display().to_string()))
     });
     format!(
         "strandline is ready: Kafka clients on {address}, {http}/, data in {}\n\
-         New topics use tiered storage in {remote}.\n{console}\n\
+         New topics use tiered storage in {remote}.\n{console}{registry}\n\
          Try, in another terminal:\n\
          \x20 {binary} kafka-topics --bootstrap-server {address}{config} --create --topic first\n\
          \x20 {binary} kafka-console-producer --bootstrap-server {address}{config} --topic first\n\
@@ -72,6 +77,7 @@ mod tests {
             binary,
             address,
             "https://127.0.0.1:9644",
+            "https://127.0.0.1:9681",
             Path::new("/d"),
             "file:///d",
             Some(Path::new("/d/client.properties")),

@@ -19,6 +19,7 @@ pub(super) const CONTROLLER_LISTENERS: &str =
 /// Keys that brokers store for themselves.
 pub(super) fn is_internal(key: &str) -> bool {
     key == CHECKED
+        || key == strandline_metadata::registry::CLAIM_KEY
         || key.starts_with("strandline.remote.store.")
             && key.ends_with(".id")
             && broker_def(key).is_none()

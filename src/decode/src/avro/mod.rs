@@ -1,31 +1,77 @@
 //! Avro's binary encoding as plain JSON: bytes are Base64, a decimal is a string, and dates and times
-//! stay numbers. A union is its value, under the record's name if it has several records.
+//! are numbers or ISO 8601. A union is its value, under the record's name if it has several records.
 
-use std::fmt;
-use std::io::{BufRead, Write};
+mod logical;
+mod reader;
+mod repeats;
+mod writer;
+
+use std::collections::{HashMap, HashSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_avro_fast::de::read::SliceRead;
-use serde_avro_fast::de::{DeserializerConfig, DeserializerState};
-use serde_avro_fast::schema::{Record, RecordField, RegularType, SchemaKey, SchemaMut, SchemaNode};
+use serde_avro_fast::schema::{Name, RegularType, SchemaKey, SchemaMut, SchemaNode};
 use serde_json::Value;
 
+use self::reader::Reader;
+use self::repeats::Definitions;
+use self::writer::{Mismatch, Writer};
 use crate::output::Output;
 use crate::schema::FullNames;
-use crate::{DecodeError, MAX_DEPTH};
+use crate::{Dates, DecodeError};
 
 /// The records that the smallest data of all record types contain together. The library's search
 /// for cycles visits each of them, and a short schema can have 2⁶⁴.
 const MAX_NESTED_RECORDS: u64 = 1 << 20;
-const MAX_DECIMAL_BYTES: u64 = 16;
 const TYPES: &str = "null boolean int long float double bytes string record enum array map fixed";
 
 pub(crate) enum AvroSchema {
     /// For the schema `"bytes"`, serializers write the bytes without their length.
     Bytes,
-    Parsed(serde_avro_fast::Schema),
+    Parsed(Nodes),
+}
+
+pub(crate) struct Nodes {
+    all: Vec<SchemaNode>,
+    /// The unions with several records, each with whether these have distinct short names.
+    named_unions: HashMap<usize, bool>,
+}
+
+impl Nodes {
+    fn new(all: Vec<SchemaNode>) -> Self {
+        let name_of = |key: &SchemaKey| match &all.get(key.idx())?.type_ {
+            RegularType::Record(record) => Some(record.name.name()),
+            _ => None,
+        };
+        let named_unions = all.iter().enumerate().filter_map(|(index, node)| {
+            let RegularType::Union(union) = &node.type_ else {
+                return None;
+            };
+            let names: Vec<_> = union.variants.iter().filter_map(name_of).collect();
+            (names.len() > 1).then(|| (index, HashSet::<_>::from_iter(&names).len() == names.len()))
+        });
+        Self {
+            named_unions: named_unions.collect(),
+            all,
+        }
+    }
+
+    fn get(&self, key: SchemaKey) -> Result<&SchemaNode, DecodeError> {
+        self.all
+            .get(key.idx())
+            .ok_or_else(|| DecodeError::new("the schema lacks a type"))
+    }
+
+    fn needs_names(&self, union: SchemaKey) -> bool {
+        self.named_unions.contains_key(&union.idx())
+    }
+
+    fn shown_name<'a>(&self, union: SchemaKey, record: &'a Name) -> &'a str {
+        match self.named_unions.get(&union.idx()) {
+            Some(false) => record.fully_qualified_name(),
+            _ => record.name(),
+        }
+    }
 }
 
 impl AvroSchema {
@@ -36,14 +82,17 @@ impl AvroSchema {
         references: &[(String, String)],
         names: &mut FullNames,
     ) -> Result<Self, DecodeError> {
+        let mut definitions = Definitions::default();
         let mut prepare = |text: &str| {
             let mut schema = serde_json::from_str(text).map_err(DecodeError::new)?;
             wrap_fields(&mut schema, names)?;
+            definitions.replace_repeats(&mut schema, "");
             Ok::<_, DecodeError>(schema.to_string())
         };
+        let root = prepare(text)?;
         let others = references.iter().map(|(_, text)| prepare(text));
         let others: Vec<_> = others.collect::<Result<_, _>>()?;
-        let schema = SchemaMut::from_schemata(&prepare(text)?, others);
+        let schema = SchemaMut::from_schemata(&root, others);
         let mut schema = schema.map_err(DecodeError::new)?;
         let nodes = schema.nodes_mut();
         unwrap_fields(nodes);
@@ -60,30 +109,48 @@ impl AvroSchema {
         {
             return Ok(Self::Bytes);
         }
-        name_variants(nodes);
-        schema.freeze().map(Self::Parsed).map_err(DecodeError::new)
+        Ok(Self::Parsed(Nodes::new(std::mem::take(nodes))))
     }
 
-    pub fn decode(&self, payload: &[u8], output: &mut Output) -> Result<(), DecodeError> {
-        let Self::Parsed(schema) = self else {
+    pub fn decode(
+        &self,
+        bytes: &[u8],
+        dates: Dates,
+        output: &mut Output,
+    ) -> Result<(), DecodeError> {
+        let Self::Parsed(nodes) = self else {
             return output
-                .value(&STANDARD.encode(payload))
+                .value(&STANDARD.encode(bytes))
                 .map_err(DecodeError::new);
         };
-        let mut config = DeserializerConfig::new(schema);
-        config.allowed_depth = MAX_DEPTH;
-        let mut state = DeserializerState::with_config(SliceRead::new(payload), config);
-        let transcoder = Transcoder {
+        let mut reader = Reader {
+            nodes,
+            bytes,
             output,
-            prefix: b"",
+            dates,
         };
-        transcoder
-            .deserialize(state.deserializer())
-            .map_err(DecodeError::new)?;
-        match state.into_reader().fill_buf().map_or(0, <[u8]>::len) {
+        reader.datum(SchemaKey::root(), 0)?;
+        match reader.bytes.len() {
             0 => Ok(()),
             left => Err(DecodeError::new(format!("{left} bytes follow its end"))),
         }
+    }
+
+    /// `json` is valid, and has no white space around it.
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>, DecodeError> {
+        let encoded = match self {
+            Self::Bytes => writer::base64(json),
+            Self::Parsed(nodes) => {
+                let mut writer = Writer::new(nodes);
+                writer
+                    .datum(SchemaKey::root(), json, 0)
+                    .map(|()| writer.bytes)
+            }
+        };
+        encoded.map_err(|Mismatch(path, reason)| match path.strip_prefix('.') {
+            Some(path) => DecodeError::new(format!("{path} {reason}")),
+            None => DecodeError::new(format!("the JSON {reason}")),
+        })
     }
 }
 
@@ -124,9 +191,6 @@ fn normalise(schema: &mut Value) {
         .is_some_and(|name| name == "decimal")
     {
         attributes.entry("scale").or_insert(0.into());
-        if attributes.get("size").and_then(Value::as_u64) > Some(MAX_DECIMAL_BYTES) {
-            attributes.remove("logicalType");
-        }
     }
     match attributes.get_mut("type") {
         Some(kind) if kind == "error" => *kind = "record".into(),
@@ -154,32 +218,6 @@ fn unwrap_fields(nodes: &mut [SchemaNode]) {
     }
 }
 
-/// Puts each record of a union with several into a record of one field, which has the same encoding.
-fn name_variants(nodes: &mut Vec<SchemaNode>) {
-    let name_of = |node: &SchemaNode| match &node.type_ {
-        RegularType::Record(record) => Some(record.name.clone()),
-        _ => None,
-    };
-    let names: Vec<_> = nodes.iter().map(name_of).collect();
-    let name_of = |key: &SchemaKey| names.get(key.idx())?.as_ref();
-    let mut wrappers = Vec::new();
-    for node in nodes.iter_mut() {
-        if let RegularType::Union(union) = &mut node.type_
-            && union.variants.iter().filter_map(name_of).count() > 1
-        {
-            for variant in &mut union.variants {
-                let Some(name) = name_of(variant) else {
-                    continue;
-                };
-                let field = RecordField::new(name.name(), *variant);
-                *variant = SchemaKey::from_idx(names.len() + wrappers.len());
-                wrappers.push(Record::new(name.clone(), vec![field]).into());
-            }
-        }
-    }
-    nodes.extend(wrappers);
-}
-
 /// The records in the smallest datum of a node. A cycle has `u64::MAX`.
 fn nested_records(nodes: &[SchemaNode], node: usize, counts: &mut [Option<u64>]) -> u64 {
     let Some(RegularType::Record(record)) = nodes.get(node).map(|node| &node.type_) else {
@@ -196,96 +234,4 @@ fn nested_records(nodes: &[SchemaNode], node: usize, counts: &mut [Option<u64>])
         *known = Some(count);
     }
     count
-}
-
-/// Writes a value while it is read, so the limit of the output bounds memory and time.
-struct Transcoder<'a> {
-    output: &'a mut Output,
-    /// Precedes the value, if there is one.
-    prefix: &'static [u8],
-}
-
-impl Transcoder<'_> {
-    fn value<E: de::Error>(self, value: &(impl serde::Serialize + ?Sized)) -> Result<(), E> {
-        self.output.value(value).map_err(E::custom)
-    }
-
-    fn raw<E: de::Error>(&mut self, bytes: &[u8]) -> Result<(), E> {
-        self.output.write_all(bytes).map_err(E::custom)
-    }
-
-    fn after(&mut self, prefix: &'static [u8]) -> Transcoder<'_> {
-        Transcoder {
-            output: self.output,
-            prefix,
-        }
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Transcoder<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(mut self, from: D) -> Result<(), D::Error> {
-        self.raw(self.prefix)?;
-        from.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Transcoder<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an Avro value")
-    }
-
-    fn visit_unit<E: de::Error>(self) -> Result<(), E> {
-        self.value(&())
-    }
-
-    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
-        self.value(&value)
-    }
-
-    fn visit_i64<E: de::Error>(self, value: i64) -> Result<(), E> {
-        self.value(&value)
-    }
-
-    fn visit_u64<E: de::Error>(self, value: u64) -> Result<(), E> {
-        self.value(&value)
-    }
-
-    fn visit_f32<E: de::Error>(mut self, value: f32) -> Result<(), E> {
-        self.raw(crate::scalar::float_text(value).as_bytes())
-    }
-
-    fn visit_f64<E: de::Error>(mut self, value: f64) -> Result<(), E> {
-        self.raw(crate::scalar::float_text(value).as_bytes())
-    }
-
-    fn visit_str<E: de::Error>(self, value: &str) -> Result<(), E> {
-        self.value(value)
-    }
-
-    fn visit_bytes<E: de::Error>(self, value: &[u8]) -> Result<(), E> {
-        self.value(&STANDARD.encode(value))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<(), A::Error> {
-        self.raw(b"[")?;
-        let mut separator: &'static [u8] = b"";
-        while elements.next_element_seed(self.after(separator))?.is_some() {
-            separator = b",";
-        }
-        self.raw(b"]")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
-        self.raw(b"{")?;
-        let mut separator: &'static [u8] = b"";
-        while entries.next_key_seed(self.after(separator))?.is_some() {
-            entries.next_value_seed(self.after(b":"))?;
-            separator = b",";
-        }
-        self.raw(b"}")
-    }
 }

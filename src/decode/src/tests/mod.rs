@@ -1,5 +1,7 @@
 //! Known payloads, the limits, and mutated schemas and records.
 
+mod registries;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
@@ -113,7 +115,7 @@ fn avro_that_expands_without_end_is_an_error() {
     )
     .unwrap();
     assert_eq!(text(&list, b"\x02\x00"), r#"{"next":{"next":null}}"#);
-    assert!(text(&list, &vec![2; 1 << 20]).contains("recursivity limit"));
+    assert!(text(&list, &vec![2; 1 << 20]).contains("levels deep"));
 
     let chain = |length: usize, width: usize| {
         let records = (0..length).map(|level| {
@@ -314,7 +316,7 @@ fn a_field_without_a_canonical_form_leaves_the_others_readable() {
         {"name": "d", "type": {"type": "fixed", "name": "D", "size": 18, "logicalType": "decimal", "precision": 40}}]}"#;
     assert_eq!(
         text(&avro(unusual).unwrap(), &[0; 19]),
-        format!(r#"{{"c":{{"name":""}},"d":"{}"}}"#, "A".repeat(24))
+        r#"{"c":{"name":""},"d":"0"}"#
     );
 }
 
