@@ -80,6 +80,7 @@ module "brokers" {
   restore_allow_partial           = var.restore_allow_partial
   allowed_security_group_ids      = var.allowed_security_group_ids
   allowed_cidr_blocks             = var.allowed_cidr_blocks
+  enable_schema_registry          = var.enable_schema_registry
   monitoring_security_group_ids   = var.monitoring_security_group_ids
   egress_rules                    = var.egress_rules
   tags                            = local.tags

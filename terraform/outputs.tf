@@ -3,6 +3,11 @@ output "bootstrap_brokers" {
   value       = module.brokers.bootstrap_brokers
 }
 
+output "schema_registry_url" {
+  description = "For schema.registry.url: the address of every broker, separated by commas. Null without the registry."
+  value       = module.brokers.schema_registry_url
+}
+
 output "metrics_endpoints" {
   description = "HOST:PORT of every broker's /metrics, for Prometheus."
   value       = module.brokers.metrics_endpoints

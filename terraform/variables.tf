@@ -193,6 +193,12 @@ variable "allowed_cidr_blocks" {
   default     = []
 }
 
+variable "enable_schema_registry" {
+  description = "Serves the schema registry on port 8081 of each broker, to the hosts that may reach Kafka."
+  type        = bool
+  default     = false
+}
+
 variable "monitoring_security_group_ids" {
   description = "Security groups of the hosts that scrape /metrics on port 9644."
   type        = list(string)

@@ -60,6 +60,11 @@ def broker_properties(values):
 
 
 class Manifests(unittest.TestCase):
+    def test_only_its_switch_opens_the_schema_registry(self):
+        for is_enabled in (False, True):
+            properties = broker_properties({"security": {"enabled": False}, "registry": {"enabled": is_enabled}})
+            self.assertEqual("strandline.registry.listener=0.0.0.0:8081" in properties, is_enabled)
+
     def test_manifests_fit_the_schemas_of_kubernetes(self):
         for values in (OPEN, SECURED, FULL, NODE_PORTS, RESTORED, PLACED):
             linted = helm("lint", "--strict", values=values)

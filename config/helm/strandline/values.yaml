@@ -91,6 +91,10 @@ external:
   # A Secret with tls.crt and tls.key, such as cert-manager's. Empty: the cluster's own CA.
   tlsSecret: ""
 
+# The schema registry, on port 8081 of each broker.
+registry:
+  enabled: false
+
 # For workload identity, such as eks.amazonaws.com/role-arn or iam.gke.io/gcp-service-account.
 serviceAccount:
   create: true

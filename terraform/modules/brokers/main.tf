@@ -41,9 +41,12 @@ locals {
   limits_bytes        = try(tonumber(var.configuration_server_properties["log.local.retention.bytes"]) >= 0, false)
   local_retention_ms  = local.effective_local_ms < 0 || local.limits_bytes ? null : local.effective_local_ms
 
+  registry_port = 8081
+  registry      = var.enable_schema_registry ? { "strandline.registry.listener" = "0.0.0.0:${local.registry_port}" } : {}
+
   server_properties = {
     for id, broker in local.brokers : id => join("\n", [
-      for key, value in merge(local.defaults, local.local_retention, local.security, var.configuration_server_properties, {
+      for key, value in merge(local.defaults, local.local_retention, local.security, local.registry, var.configuration_server_properties, {
         "process.roles"                         = broker.node_id <= local.number_of_controllers ? "broker,controller" : "broker"
         "node.id"                               = tostring(broker.node_id)
         "broker.rack"                           = local.volumes[id].availability_zone

@@ -3,6 +3,11 @@ output "bootstrap_brokers" {
   value       = join(",", [for id, broker in local.brokers : "${local.addresses[id]}:9092"])
 }
 
+output "schema_registry_url" {
+  description = "For schema.registry.url: the address of every broker, separated by commas. Null without the registry."
+  value       = var.enable_schema_registry ? join(",", [for id, broker in local.brokers : "https://${local.addresses[id]}:${local.registry_port}"]) : null
+}
+
 output "metrics_endpoints" {
   description = "HOST:PORT of every broker's /metrics, for Prometheus."
   value       = [for id, broker in local.brokers : "${local.addresses[id]}:9644"]

@@ -47,6 +47,28 @@ resource "aws_vpc_security_group_ingress_rule" "client_addresses" {
   to_port           = local.ports.clients
 }
 
+resource "aws_vpc_security_group_ingress_rule" "registry_clients" {
+  for_each = { for index, id in var.allowed_security_group_ids : tostring(index) => id if var.enable_schema_registry }
+
+  security_group_id            = aws_security_group.brokers.id
+  description                  = "Clients of the schema registry"
+  referenced_security_group_id = each.value
+  ip_protocol                  = "tcp"
+  from_port                    = local.registry_port
+  to_port                      = local.registry_port
+}
+
+resource "aws_vpc_security_group_ingress_rule" "registry_addresses" {
+  for_each = toset(var.enable_schema_registry ? var.allowed_cidr_blocks : [])
+
+  security_group_id = aws_security_group.brokers.id
+  description       = "Clients of the schema registry"
+  cidr_ipv4         = each.value
+  ip_protocol       = "tcp"
+  from_port         = local.registry_port
+  to_port           = local.registry_port
+}
+
 resource "aws_vpc_security_group_ingress_rule" "metrics" {
   for_each = { for index, id in var.monitoring_security_group_ids : tostring(index) => id }
 

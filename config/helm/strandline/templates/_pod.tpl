@@ -169,6 +169,9 @@ spec:
         {{- if $isBroker }}
         - {name: client, containerPort: 9092}
         - {name: internal, containerPort: 9094}
+        {{- if ($values.registry).enabled }}
+        - {name: registry, containerPort: 8081}
+        {{- end }}
         {{- if $values.external.enabled }}
         - {name: external, containerPort: 9095}
         {{- end }}

@@ -105,6 +105,7 @@
 {{- $_ := set $all "listener.name.internal.ssl.client.auth" "required" -}}
 {{- $_ := set $all "listener.name.client.plain.sasl.jaas.config" $login -}}
 {{- end -}}
+{{- if (.Values.registry).enabled }}{{ $_ := set $all "strandline.registry.listener" "0.0.0.0:8081" }}{{ end -}}
 {{- if .Values.external.enabled -}}
 {{- if not .Values.security.enabled }}{{ fail "external.enabled needs security.enabled" }}{{ end -}}
 {{- $_ := set $all "listeners" "CLIENT://:9092,INTERNAL://:9094,EXTERNAL://:9095" -}}

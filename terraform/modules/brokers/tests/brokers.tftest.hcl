@@ -269,6 +269,20 @@ run "two_packages_are_refused" {
   expect_failures = [var.package_file]
 }
 
+run "the_schema_registry_is_open_to_the_clients_of_kafka" {
+  command = plan
+
+  variables {
+    enable_schema_registry = true
+    allowed_cidr_blocks    = ["10.1.0.0/16"]
+  }
+
+  assert {
+    condition     = aws_vpc_security_group_ingress_rule.registry_addresses["10.1.0.0/16"].from_port == 8081 && local.registry["strandline.registry.listener"] == "0.0.0.0:8081"
+    error_message = "The registry must listen on the port that is opened."
+  }
+}
+
 run "one_broker_restores_and_the_others_wait" {
   command = plan
 
