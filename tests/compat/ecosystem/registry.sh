@@ -12,7 +12,10 @@ install_registry() {
         rm -rf "$CACHE/apicurio" && mkdir -p "$CACHE/apicurio" &&
             mvn -q -B dependency:copy -Dartifact=io.apicurio:apicurio-registry-app:3.3.3:tar.gz:all -DoutputDirectory="$CACHE/apicurio" &&
             tar -xzf "$CACHE"/apicurio/*.tar.gz -C "$CACHE/apicurio" && rm "$CACHE"/apicurio/*.tar.gz && touch "$CACHE/apicurio/complete"
-    } || return 1
+    } && install_registry_client
+}
+
+install_registry_client() {
     [ -e "$CACHE/python-registry/with-protobuf" ] || {
         rm -rf "$CACHE/python-registry" && python3 -m venv "$CACHE/python-registry" &&
             "$CACHE/python-registry/bin/pip" install -q 'confluent-kafka[avro,json,protobuf,schemaregistry]' grpcio-tools && touch "$CACHE/python-registry/with-protobuf"
