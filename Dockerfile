@@ -5,7 +5,7 @@ ARG BINARY=build
 ARG MINIO_IMAGE=minio-source
 ARG VERSITYGW_IMAGE=versitygw-source
 
-FROM rust:1.95.0-slim-bookworm AS build
+FROM rust:1.100.1-slim-bookworm AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends cmake g++ lld make perl pkg-config zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*
@@ -30,7 +30,7 @@ RUN [ -e /etc/ssl/certs/ca-certificates.crt ] || { apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates; }
 
 # The S3 servers of the compose files, built from pinned sources: MinIO has withdrawn its images.
-FROM golang:1.25-bookworm AS go
+FROM golang:1.27-bookworm AS go
 ENV CGO_ENABLED=0 GOTOOLCHAIN=auto
 
 FROM go AS minio-build

@@ -21,6 +21,10 @@ pub mod segment_files;
 mod shared_tier;
 mod wait;
 
+// Only the tests use this crate, but a dev-dependency cannot be optional.
+#[cfg(feature = "containers")]
+use testcontainers as _;
+
 pub use broker::{TestBroker, http_get};
 pub use broker_errors::allow_error;
 pub use bystander::Bystander;

@@ -27,7 +27,7 @@ pub enum ClientError {
     #[error("{address}: the response cannot be read: {reason}")]
     Decode { address: String, reason: String },
     /// The broker answered with an error.
-    #[error("{what}: {code}{}", message.as_ref().map(|m| format!(" ({m})")).unwrap_or_default())]
+    #[error("{what}: {code}{}", message.as_ref().map_or_default(|m| format!(" ({m})")))]
     Broker {
         what: String,
         code: ErrorCode,

@@ -90,7 +90,7 @@ pub async fn committed(
                     let committed = CommittedOffset {
                         offset,
                         leader_epoch,
-                        metadata: metadata.map(ToString::to_string).unwrap_or_default(),
+                        metadata: metadata.map_or_default(ToString::to_string),
                     };
                     found.insert((Arc::from(topic), partition), committed);
                 }

@@ -257,7 +257,7 @@ impl Pages {
         };
         let failed = |error: reqwest::Error| {
             let causes = std::iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
-            let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+            let cause = causes.last().map_or_default(ToString::to_string);
             if cause.contains("UnknownIssuer") {
                 explain();
                 format!("{url}: {cause} (name the cluster's CA in the file of --command-config)")

@@ -22,9 +22,7 @@ const SHARED: [&str; 4] = ["connection", "http", "command_config", "json"];
 const MODEL: [&str; 2] = ["cluster", "status"];
 
 fn cell(text: Option<&clap::builder::StyledStr>) -> String {
-    text.map(ToString::to_string)
-        .unwrap_or_default()
-        .replace('|', "\\|")
+    text.map_or_default(ToString::to_string).replace('|', "\\|")
 }
 
 fn spelling(argument: &Arg) -> String {

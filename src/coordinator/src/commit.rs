@@ -89,7 +89,7 @@ impl GroupCoordinator {
             return Vec::new();
         };
         let group = self.groups.get_mut(group);
-        group.map(Group::end_append).unwrap_or_default()
+        group.map_or_default(Group::end_append)
     }
 
     /// Answers the requests that asked for a change of a group, and those of members that are `gone` with it.

@@ -100,11 +100,7 @@ impl GroupCoordinator {
                 let reply = None;
                 let records = group_tombstones(group, &self.under_way);
                 group.begin_append(records, GroupChange::Delete { reply }, &mut out);
-                out.extend_append(
-                    modern
-                        .map(ModernGroup::tombstone_records)
-                        .unwrap_or_default(),
-                );
+                out.extend_append(modern.map_or_default(ModernGroup::tombstone_records));
             } else {
                 out.append_upkeep(records);
             }

@@ -113,7 +113,7 @@ impl DiskSpace {
                 .filter(|left| *left >= self.reserve.load(Ordering::Acquire))
         };
         self.available
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, enough)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, enough)
             .is_ok()
     }
 

@@ -81,8 +81,7 @@ impl ClusterImage {
     pub fn compaction_fence(&self, partition: TopicIdPartition) -> CompactionFence {
         let mut settings = self
             .topic_by_id(partition.topic_id)
-            .map(|topic| self.topic_configs(&topic.name).clone())
-            .unwrap_or_default();
+            .map_or_default(|topic| self.topic_configs(&topic.name).clone());
         settings.retain(|key, _| {
             [
                 "cleanup.policy",

@@ -296,7 +296,6 @@ pub async fn coordinator_name(
     let address = cluster
         .nodes()
         .get(&id)
-        .map(strandline_client::Node::address)
-        .unwrap_or_default();
+        .map_or_default(strandline_client::Node::address);
     Ok(format!("{address}{gap}({id})"))
 }

@@ -195,9 +195,8 @@ mod tests {
     use super::*;
 
     fn undescribed(command: &clap::Command, path: &str, found: &mut Vec<String>) {
-        let text = |help: Option<&clap::builder::StyledStr>| {
-            help.map(ToString::to_string).unwrap_or_default()
-        };
+        let text =
+            |help: Option<&clap::builder::StyledStr>| help.map_or_default(ToString::to_string);
         if text(command.get_about()).is_empty() {
             found.push(path.to_owned());
         }

@@ -258,8 +258,8 @@ async fn flipped(request: Request) -> Request {
     Request::from_parts(parts, with_flipped_bit(&body).into())
 }
 
-/// A request to delete many objects, shortened to the first half of them.
 /// The first half of a request for deletions, or as the error the whole of a small request.
+#[expect(clippy::result_large_err, reason = "both variants have the same size")]
 async fn half_of(request: Request) -> Result<Request, Request> {
     const FEW_OBJECTS: usize = 16;
     let (parts, body) = request.into_parts();

@@ -17,7 +17,7 @@ const RULES: BatchRules = BatchRules {
 };
 
 fn bytes(hex: &str) -> Bytes {
-    let digits = hex.as_bytes().chunks_exact(2);
+    let digits = hex.as_bytes().as_chunks::<2>().0.iter();
     let digits = digits.map(|pair| std::str::from_utf8(pair).unwrap());
     digits
         .map(|pair| u8::from_str_radix(pair, 16).unwrap())

@@ -10,8 +10,7 @@ pub async fn scrub(broker: &TestBroker, method: &str) -> ScrubReport {
         let query = report
             .next
             .as_ref()
-            .map(|cursor| format!("?cursor={cursor}"))
-            .unwrap_or_default();
+            .map_or_default(|cursor| format!("?cursor={cursor}"));
         let (status, body) = request(
             &broker.http_address(),
             &format!("{method} /tier/scrub{query}"),

@@ -34,7 +34,8 @@ fn files_with_mark(directory: &Path, found: &mut Vec<String>) {
 
 async fn tool(name: &'static str, arguments: &[&str]) {
     let arguments = arguments.iter().map(Into::into).collect();
-    strandline_tools::run(name, arguments).await;
+    let status = strandline_tools::run(name, arguments).await;
+    assert_eq!(status, std::process::ExitCode::SUCCESS, "{name}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -220,7 +220,7 @@ impl Cluster {
             }
         };
         self.late
-            .extend(Some(late).filter(|_| self.mixing.random()));
+            .extend(self.mixing.random::<bool>().then_some(late));
         Err("timed out".into())
     }
 

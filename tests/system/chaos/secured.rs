@@ -240,7 +240,7 @@ pub async fn open(address: &str) -> Result<Connection, ClientError> {
 /// How an administrator connects.
 pub fn security() -> ClientSecurity {
     let secured = SECURED.get();
-    secured.map(|s| s.security.clone()).unwrap_or_default()
+    secured.map_or_default(|s| s.security.clone())
 }
 
 pub async fn connect(address: &str) -> Result<Client, ClientError> {

@@ -394,7 +394,7 @@ impl Cluster {
         };
         [
             format!("process.roles={roles}"),
-            security.map(|s| s.settings.clone()).unwrap_or_default(),
+            security.map_or_default(|s| s.settings.clone()),
             format!("node.id={id}"),
             format!("broker.rack=rack{}", id % 3),
             format!("controller.quorum.voters={}", voters.join(",")),

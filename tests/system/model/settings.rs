@@ -251,7 +251,7 @@ impl TopicSettings {
 
     /// The entries that differ from `before`, as one line of the history.
     pub fn describe(&self, before: Option<&Self>) -> String {
-        let before = before.map(Self::entries).unwrap_or_default();
+        let before = before.map_or_default(Self::entries);
         let changed = self.entries().into_iter().filter(|e| !before.contains(e));
         let changed: Vec<_> = changed.map(|(k, v)| format!("{k}={v}")).collect();
         changed.join(" ")

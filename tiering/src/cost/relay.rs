@@ -156,7 +156,6 @@ impl RelayUsage {
 }
 
 #[cfg(test)]
-#[expect(clippy::float_cmp, reason = "whole dollars")]
 mod tests {
     use strandline_metadata::config::BrokerConfig;
 

@@ -375,7 +375,7 @@ impl<'a> OwnershipCheck<'a> {
 }
 
 fn current(view: &PrefixView<'_>) -> Generation {
-    view.history.map(|h| h.current).unwrap_or_default()
+    view.history.map_or_default(|h| h.current)
 }
 
 /// The store id, once a broker has seen its marker.

@@ -82,7 +82,7 @@ impl SegmentIndex {
             .next_power_of_two()
             .trailing_zeros();
         let mut entries: Vec<(u32, u32)> = Vec::new();
-        for entry in all.chunks_exact(8) {
+        for entry in all.as_chunks::<8>().0 {
             let position = u32_at(entry, 4);
             if u64::from(position) < log_bytes
                 && entries.last().is_none_or(|last| last.1 < position)

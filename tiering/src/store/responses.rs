@@ -133,7 +133,7 @@ fn check_tokens(document: &[u8]) -> Result<(), HttpError> {
             Ok(Event::Start(start))
                 if matches!(
                     start.local_name().as_ref(),
-                    b"UploadId" | b"NextContinuationToken" | b"NextMarker"
+                    "UploadId" | "NextContinuationToken" | "NextMarker"
                 ) =>
             {
                 let span = reader.read_to_end(start.name()).map_err(invalid)?;

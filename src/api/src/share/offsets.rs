@@ -215,7 +215,7 @@ async fn describe(
     };
     let described = topics.into_iter().zip(ids).map(|(topic, id)| TopicOffsets {
         name: topic.name,
-        topic_id: id.map(|id| id.0).unwrap_or_default(),
+        topic_id: id.map_or_default(|id| id.0),
         partitions: topic
             .partitions
             .into_iter()
@@ -270,7 +270,7 @@ pub async fn alter_share_group_offsets(
         });
         AlteredTopic::default()
             .with_topic_name(name)
-            .with_topic_id(id.map(|id| id.0).unwrap_or_default())
+            .with_topic_id(id.map_or_default(|id| id.0))
             .with_partitions(partitions.collect())
     });
     response.with_responses(topics.collect())

@@ -73,7 +73,7 @@ pub fn first_records(settings: &Settings) -> Vec<MetadataRecord> {
         .filter(|_| settings.roles.controller);
     // `founding` reports a file that cannot be read.
     let first = parent.and_then(|parent| first_start(parent).ok()?);
-    first.map(|first| first.records).unwrap_or_default()
+    first.map_or_default(|first| first.records)
 }
 
 /// Looks at the directories before anything is written to them.

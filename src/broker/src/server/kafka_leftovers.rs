@@ -110,7 +110,7 @@ fn controller_lines(settings: &Settings) -> (String, String) {
     let host_of = |endpoints: &[Endpoint]| {
         let name = &settings.inter_broker_listener;
         let found = endpoints.iter().find(|endpoint| endpoint.name == *name);
-        found.map(|e| e.host.clone()).unwrap_or_default()
+        found.map_or_default(|e| e.host.clone())
     };
     let mut reached = host_of(&settings.advertised);
     if is_unspecified(&reached) {

@@ -88,7 +88,7 @@ impl RoundTrip {
             digests.values().map(|digest| digest.records).sum()
         };
         let bytes = HumanBytes(self.written.values().map(|digest| digest.bytes).sum());
-        let stored = stored.map(|size| format!(" ({size})")).unwrap_or_default();
+        let stored = stored.map_or_default(|size| format!(" ({size})"));
         let uploaded = self.uploaded_records;
         let removed = self.removed_records;
         lines.extend([

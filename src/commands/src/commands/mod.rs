@@ -171,7 +171,7 @@ async fn start(
     settings: Settings,
     signal: Option<StopSignal>,
 ) -> Result<Option<(Server, CancellationToken)>, String> {
-    let stop = signal.map(StopSignal::defer).unwrap_or_default();
+    let stop = signal.map_or_default(StopSignal::defer);
     let started = Server::start_unless(settings, &stop).await;
     let started = started.map_err(|e| e.to_string())?;
     if started.is_none() {

@@ -121,9 +121,7 @@ fn print_topic(topic: &RestoredTopic) {
             found.end_offset,
             found.segments,
             found.bytes,
-            newest
-                .map(|time| format!(", newest record {time}"))
-                .unwrap_or_default()
+            newest.map_or_default(|time| format!(", newest record {time}"))
         );
         for OffsetRange {
             first_offset,

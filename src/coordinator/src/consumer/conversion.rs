@@ -116,7 +116,7 @@ impl GroupCoordinator {
         classic::replay(classic, record, now);
         // The record has only the chosen protocol of each member.
         for (member, metadata) in classic.members.values_mut().zip(members.into_values()) {
-            member.protocols = metadata.classic.map(|c| c.protocols).unwrap_or_default();
+            member.protocols = metadata.classic.map_or_default(|c| c.protocols);
         }
         classic.count();
         classic.wait_for_append();

@@ -71,7 +71,7 @@ impl ConsumerGroup {
         let (mut resubscribed, mut bumps) = (false, false);
         if let Some(after) = changed {
             let before = self.member(id);
-            let old_pattern = before.map(|m| m.pattern.clone()).unwrap_or_default();
+            let old_pattern = before.map_or_default(|m| m.pattern.clone());
             let topics_differ =
                 before.map_or(!after.topics.is_empty(), |m| m.topics != after.topics);
             let pattern_differs = old_pattern != after.pattern;

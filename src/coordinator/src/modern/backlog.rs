@@ -148,9 +148,7 @@ impl GroupCoordinator {
         self.responses.append(&mut backlog.waiting);
         self.backlogs.remove(id);
         let classic = self.groups.get_mut(id);
-        classic
-            .map(crate::classic::Group::end_append)
-            .unwrap_or_default()
+        classic.map_or_default(crate::classic::Group::end_append)
     }
 
     pub(crate) fn backlog_failed(

@@ -228,9 +228,7 @@ impl GroupCoordinator {
                 client_id: member.client_id,
                 client_host: member.client_host,
                 topics: member.topics,
-                assigned: current
-                    .map(|current| partitions_of(&current.topics))
-                    .unwrap_or_default(),
+                assigned: current.map_or_default(|current| partitions_of(&current.topics)),
             }
         });
         Some(DescribedShareGroup {

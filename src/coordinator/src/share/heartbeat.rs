@@ -234,9 +234,7 @@ impl ShareGroup {
             let target = self.durable.targets.get(id);
             Assignee {
                 topics: topics.map(|(id, _)| id).collect(),
-                current: target
-                    .map(|target| partitions_of(&target.topics))
-                    .unwrap_or_default(),
+                current: target.map_or_default(|target| partitions_of(&target.topics)),
             }
         });
         let targets =
@@ -269,8 +267,7 @@ impl ShareGroup {
             .durable
             .targets
             .get(id)
-            .map(|target| target.topics.clone())
-            .unwrap_or_default();
+            .map_or_default(|target| target.topics.clone());
         topics.retain(|topic| {
             let name = self.cluster.topic_name(TopicId(topic.topic_id));
             name.is_some_and(|name| {

@@ -30,9 +30,8 @@ impl StreamsGroup {
     fn next_assignment(&self, id: &str, revoking_epoch: i32, owned: Option<&Tasks>) -> Current {
         let current = self.current(id);
         let target = self.durable.targets.get(id);
-        let target = target
-            .map(|target| tasks_of(&target.active_tasks, &target.standby_tasks))
-            .unwrap_or_default();
+        let target =
+            target.map_or_default(|target| tasks_of(&target.active_tasks, &target.standby_tasks));
         let (mut assigned, revoking): (TaskEpochs, TaskEpochs) = current
             .assigned()
             .into_iter()

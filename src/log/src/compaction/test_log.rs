@@ -249,7 +249,7 @@ pub(crate) fn committed(log: &PartitionLog) -> Vec<Seen> {
         let mut records = Records::new(header, &batch).unwrap();
         while let Some(record) = records.next_record().unwrap() {
             let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).unwrap();
-            let key = record.key.map(text).unwrap_or_default();
+            let key = record.key.map_or_default(text);
             seen.push((record.offset, key, record.value.map(text)));
         }
     }

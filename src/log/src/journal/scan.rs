@@ -52,7 +52,7 @@ impl Scan {
 
     /// The turn of the last frame; generation 0 without a frame.
     pub fn turn(&self) -> Turn {
-        self.frames.last().map(|f| f.turn).unwrap_or_default()
+        self.frames.last().map_or_default(|f| f.turn)
     }
 
     /// The files that the frames name. The first frame counts even if it is invalid, because no

@@ -114,10 +114,7 @@ pub(super) fn inter_broker_listener(
             "Only one of inter.broker.listener.name and security.inter.broker.protocol should be set.",
         )),
         (Some(name), None) => Ok(name.to_uppercase()),
-        (None, None) => Ok(listeners
-            .first()
-            .map(|l| l.name.clone())
-            .unwrap_or_default()),
+        (None, None) => Ok(listeners.first().map_or_default(|l| l.name.clone())),
         (None, Some(text)) => {
             let wanted = SecurityProtocol::from_name(&text);
             let has_it = |l: &&Endpoint| protocols.get(&l.name).copied() == wanted;

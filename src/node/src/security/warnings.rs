@@ -223,9 +223,7 @@ fn weak_certificates(
         listener == settings.inter_broker_listener || settings.is_controller_listener(listener);
     let algorithm = config.of_listener(listener, "ssl.endpoint.identification.algorithm");
     let checks_host = algorithm.is_some_and(|name| !name.trim().is_empty());
-    let weaknesses = read(listener, config)
-        .map(|source| source.weaknesses())
-        .unwrap_or_default();
+    let weaknesses = read(listener, config).map_or_default(|source| source.weaknesses());
     let warnings = weaknesses.into_iter().filter_map(|weakness| {
         let is_error = match weakness.kind {
             WeaknessKind::NoHostName if !checks_host => return None,

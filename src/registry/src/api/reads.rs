@@ -111,8 +111,7 @@ pub(super) fn respond(request: &Request, read: &Read, context: Context) -> Resul
                     .definition
                     .metadata
                     .as_ref()
-                    .map(Opaque::value)
-                    .unwrap_or_default();
+                    .map_or_default(Opaque::value);
                 let property = |key: &str| metadata.get("properties")?.get(key)?.as_str();
                 wanted
                     .iter()
@@ -208,7 +207,7 @@ fn find_id<'a>(request: &Request, id: SchemaId, context: Context<'a>) -> Result<
     );
     let is_of_other_context = subject.starts_with(":.") && !subject.starts_with(":.:");
     let number = match id {
-        SchemaId::Number(number) => Some(number).filter(|_| !is_of_other_context),
+        SchemaId::Number(number) => (!is_of_other_context).then_some(number),
         SchemaId::Guid(guid) => registry.id_of(guid),
     };
     let found = number.and_then(|number| registry.with_id(number).next());

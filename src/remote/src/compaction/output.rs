@@ -199,7 +199,7 @@ impl Rewriter<'_> {
             written.note_aborted(aborted);
         }
         // The last batch moves a consumer to the segment's end.
-        let last = dropped_last.as_ref().map(placeholder).unwrap_or_default();
+        let last = dropped_last.as_ref().map_or_default(placeholder);
         written.bytes += last.len() as u64;
         out.write_all(&last)?;
         Ok(written)

@@ -78,8 +78,7 @@ impl StagedInputs {
             };
             let mut places = requests
                 .pop_if(is_near)
-                .map(|(_, places)| places)
-                .unwrap_or_default();
+                .map_or_default(|(_, places)| places);
             places.push((start..end, bytes));
             positions.insert((object.clone(), start), bytes);
             requests.push((object, places));

@@ -117,9 +117,7 @@ pub(crate) async fn observe_replica(
         is_being_rewritten: false,
         bundling: None,
         cleaning: (config.cleanup_policy.compact).then(|| cleaning_progress(partitions, partition)),
-        lost_pages: tier
-            .map(|tier| tier.lost_pages().clone())
-            .unwrap_or_default(),
+        lost_pages: tier.map_or_default(|tier| tier.lost_pages().clone()),
     };
     if seen.image.requested_upload(seen.partition).is_some() {
         seen.rules.copy_lag_ms = 0;

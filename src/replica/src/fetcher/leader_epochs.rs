@@ -56,7 +56,7 @@ impl Fetcher {
                 epoch,
                 start_offset,
             });
-            next = Some(before).filter(|_| before < epoch && start_offset > log_end);
+            next = (before < epoch && start_offset > log_end).then_some(before);
         }
         epochs.reverse();
         Ok(epochs)

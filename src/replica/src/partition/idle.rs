@@ -124,7 +124,7 @@ impl PartitionManager {
         let Idleness { state, activations } = &partition.idleness;
         activations.get_or_init(|| self.activations.clone());
         state
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, next)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, next)
             .is_ok()
     }
 }

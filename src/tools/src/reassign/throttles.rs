@@ -50,10 +50,7 @@ pub(super) async fn set_throttles(
         let mut takers: BTreeMap<&str, BTreeSet<(i32, i32)>> = BTreeMap::new();
         for p in plan {
             let key = (p.topic.clone(), p.partition);
-            let arriving = moving
-                .get(&key)
-                .map(|m| m.adding.clone())
-                .unwrap_or_default();
+            let arriving = moving.get(&key).map_or_default(|m| m.adding.clone());
             let sources = current[&key].iter().filter(|id| !arriving.contains(id));
             let sources: BTreeSet<i32> = sources.copied().collect();
             let of_topic = takers.entry(&p.topic).or_default();

@@ -117,7 +117,7 @@ impl Cluster {
         }
         self.submit_extension(CommandExtension::Evict(vec![request]));
         // The commit may seem to have failed.
-        Some(request).filter(|_| self.mixing.random_range(0..4) > 0)
+        (self.mixing.random_range(0..4) > 0).then_some(request)
     }
 }
 

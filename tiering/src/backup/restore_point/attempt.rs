@@ -79,9 +79,7 @@ impl Draft {
             uploads: BTreeMap::new(),
             tails: BTreeMap::new(),
             unavailable: BTreeSet::new(),
-            bundles: previous
-                .map(|point| point.bundles.clone())
-                .unwrap_or_default(),
+            bundles: previous.map_or_default(|point| point.bundles.clone()),
         };
         for topic in image.topics() {
             let is_opted_out = is_opted_out(&image, &topic.name);

@@ -109,7 +109,7 @@ impl Download<'_> {
             }
             self.received.advance(end);
             if wanted.end <= self.range.start {
-                return Ok(Some(buffer.map(Bytes::from_owner).unwrap_or_default()));
+                return Ok(Some(buffer.map_or_default(Bytes::from_owner)));
             }
             let Some(received) = self.receive_hedged().await? else {
                 return Ok(None);

@@ -225,7 +225,7 @@ fn failure_without_response(error: &HttpError) -> FailedAttempt {
             _ => Failure::Unreachable,
         },
         status: None,
-        text: one_line(&error.source().map(ToString::to_string).unwrap_or_default()),
+        text: one_line(&error.source().map_or_default(ToString::to_string)),
     }
 }
 

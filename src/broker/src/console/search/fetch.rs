@@ -140,7 +140,7 @@ impl UserClient {
             let at = fetched
                 .iter()
                 .position(|data| data.partition_index == read.partition);
-            at.map(|at| fetched.swap_remove(at)).unwrap_or_default()
+            at.map_or_default(|at| fetched.swap_remove(at))
         });
         Ok(ordered.collect())
     }

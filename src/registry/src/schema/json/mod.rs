@@ -121,8 +121,7 @@ impl<'a> Targets<'a> {
         let candidates = self
             .documents
             .get(last_segment(name))
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+            .map_or_default(Vec::as_slice);
         candidates
             .iter()
             .try_for_each(|(name, _)| budget.spend_on(name))?;

@@ -162,8 +162,7 @@ impl<'a> Encoder<'a> {
         let fields = types
             .messages
             .get(message)
-            .map(|found| found.fields.as_slice())
-            .unwrap_or_default();
+            .map_or_default(|found| found.fields.as_slice());
         self.budget.spend(1 + fields.len())?;
         Ok(fields.iter().find(|field| field.name == name))
     }
@@ -187,9 +186,7 @@ impl<'a> Encoder<'a> {
             (Type::String | Type::Bytes, Literal::Bytes(bytes)) => Some(Wire::Bytes(bytes.clone())),
             (Type::Enum, Literal::Word(word)) => {
                 let found = self.types.enums.get(&field.type_name);
-                let values = found
-                    .map(|found| found.values.as_slice())
-                    .unwrap_or_default();
+                let values = found.map_or_default(|found| found.values.as_slice());
                 self.budget.spend(values.len())?;
                 let named = values
                     .iter()
@@ -273,8 +270,7 @@ impl Printer<'_> {
         let fields = types
             .messages
             .get(message)
-            .map(|found| found.fields.as_slice())
-            .unwrap_or_default();
+            .map_or_default(|found| found.fields.as_slice());
         let mut entries = Vec::new();
         for (number, wire) in split(bytes) {
             self.budget.spend(1 + fields.len())?;
@@ -320,9 +316,7 @@ impl Printer<'_> {
             (Type::String | Type::Bytes, Wire::Bytes(bytes)) => quoted(&bytes),
             (Type::Enum, Wire::Varint(number)) => {
                 let found = self.types.enums.get(&field.type_name);
-                let values = found
-                    .map(|found| found.values.as_slice())
-                    .unwrap_or_default();
+                let values = found.map_or_default(|found| found.values.as_slice());
                 self.budget.spend(values.len())?;
                 let named = values.iter().find(|value| value.number() == number as i32);
                 let text =

@@ -110,8 +110,7 @@ pub(super) async fn unless_hung<T>(
             path: log_dirs
                 .dirs
                 .get(log_dir)
-                .map(|dir| dir.path.clone())
-                .unwrap_or_default(),
+                .map_or_default(|dir| dir.path.clone()),
             source: io::Error::other("the log directory hangs"),
         })
 }

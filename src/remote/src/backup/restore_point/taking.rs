@@ -307,7 +307,7 @@ fn describe_partial(
     let mut named: Vec<_> = point.unavailable.iter().filter_map(name).collect();
     let count = named.len();
     named.truncate(NAMED);
-    let cause = cause.map(|error| format!(" ({error})")).unwrap_or_default();
+    let cause = cause.map_or_default(|error| format!(" ({error})"));
     format!(
         "{count} partition(s) were unavailable, such as {}{cause}",
         named.join(", ")
