@@ -86,7 +86,7 @@ impl AvroSchema {
         let mut prepare = |text: &str| {
             let mut schema = serde_json::from_str(text).map_err(DecodeError::new)?;
             wrap_fields(&mut schema, names)?;
-            definitions.replace_repeats(&mut schema, "");
+            definitions.replace_repeats(&mut schema)?;
             Ok::<_, DecodeError>(schema.to_string())
         };
         let root = prepare(text)?;

@@ -6,68 +6,118 @@ use std::collections::hash_map::Entry;
 use serde_json::{Map, Value, json};
 
 use super::TYPES;
+use crate::DecodeError;
 
 /// The outline of each type that is defined so far, by its full name.
 #[derive(Default)]
 pub(super) struct Definitions(HashMap<String, Value>);
 
 impl Definitions {
-    /// Replaces each repeated definition by its name. A definition with another outline stays, and is an error.
-    pub fn replace_repeats(&mut self, schema: &mut Value, namespace: &str) {
+    /// Replaces each repeated definition by its name. A definition with another outline is an error.
+    pub fn replace_repeats(&mut self, schema: &mut Value) -> Result<(), DecodeError> {
+        self.visit(schema, "", Place::Kept)
+    }
+
+    fn visit(
+        &mut self,
+        schema: &mut Value,
+        namespace: &str,
+        mut place: Place,
+    ) -> Result<(), DecodeError> {
         let attributes = match schema {
             Value::Array(variants) => {
-                for variant in variants {
-                    self.replace_repeats(variant, namespace);
-                }
-                return;
+                let mut variants = variants.iter_mut();
+                return variants.try_for_each(|one| self.visit(one, namespace, place));
             }
             Value::Object(attributes) => attributes,
-            _ => return,
+            _ => return Ok(()),
         };
         let full = full_name(attributes, namespace);
-        if let Some(full) = &full {
-            match self.0.entry(full.clone()) {
-                Entry::Vacant(entry) => drop(entry.insert(outline(attributes))),
-                Entry::Occupied(entry) if *entry.get() == outline(attributes) => {
-                    *schema = full.as_str().into();
-                    return;
-                }
-                Entry::Occupied(_) => {}
-            }
-        }
         let own = full.as_deref().and_then(|full| full.rsplit_once('.'));
         let namespace = own.map_or(namespace, |(namespace, _)| namespace);
+        if let Some(full) = &full {
+            let outline = outline(attributes, namespace);
+            match self.0.entry(full.clone()) {
+                Entry::Vacant(entry) if place == Place::Kept => drop(entry.insert(outline)),
+                Entry::Vacant(_) => {}
+                Entry::Occupied(entry) if *entry.get() == outline => place = Place::InRepeat,
+                Entry::Occupied(_) => {
+                    let name = full.trim_start_matches('.');
+                    return Err(DecodeError::new(format!(
+                        "the type {name} has two different definitions"
+                    )));
+                }
+            }
+        }
         for key in ["items", "values"] {
             if let Some(inner) = attributes.get_mut(key) {
-                self.replace_repeats(inner, namespace);
+                self.visit(inner, namespace, place)?;
             }
         }
         let fields = attributes.get_mut("fields").and_then(Value::as_array_mut);
         let types = fields.into_iter().flatten();
         for inner in types.filter_map(|field| field.get_mut("type")) {
-            self.replace_repeats(inner, namespace);
+            self.visit(inner, namespace, place)?;
         }
+        if let (Some(full), Place::InRepeat) = (full, place) {
+            *schema = full.into();
+        }
+        Ok(())
     }
+}
+
+/// The definitions inside a repeat are compared, and then dropped with the repeat.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Kept,
+    InRepeat,
+}
+
+fn full_name(attributes: &Map<String, Value>, enclosing: &str) -> Option<String> {
+    let text = |key: &str| attributes.get(key)?.as_str();
+    Some(qualified(
+        text("name")?,
+        text("namespace").unwrap_or(enclosing),
+    ))
 }
 
 /// A name without a namespace begins with a dot.
-fn full_name(attributes: &Map<String, Value>, enclosing: &str) -> Option<String> {
-    let text = |key: &str| attributes.get(key)?.as_str();
-    let name = text("name")?;
+fn qualified(name: &str, namespace: &str) -> String {
     if name.contains('.') {
-        return Some(name.to_owned());
+        name.to_owned()
+    } else {
+        format!("{namespace}.{name}")
     }
-    Some(format!("{}.{name}", text("namespace").unwrap_or(enclosing)))
 }
 
-/// The symbols, the size, and each field's name and primitive type. A field's type is wrapped in a union.
-fn outline(attributes: &Map<String, Value>) -> Value {
+/// The symbols, the size, and each field's name and type.
+fn outline(attributes: &Map<String, Value>, namespace: &str) -> Value {
     let fields = attributes.get("fields").and_then(Value::as_array);
     let fields = fields.into_iter().flatten().map(|field| {
-        let of_field = field.pointer("/type/0").and_then(Value::as_str);
-        let primitive = of_field.filter(|name| TYPES.split(' ').any(|known| known == *name));
-        json!([field.get("name"), primitive])
+        let of_field = field.get("type").map(|inner| shape(inner, namespace));
+        json!([field.get("name"), of_field])
     });
     let fields: Vec<_> = fields.collect();
     json!([attributes.get("symbols"), attributes.get("size"), fields])
+}
+
+/// A type without its annotations. The definition of a named type becomes its full name, as does a use.
+fn shape(schema: &Value, namespace: &str) -> Value {
+    match schema {
+        Value::String(name) if !TYPES.split(' ').any(|known| known == name) => {
+            qualified(name, namespace).into()
+        }
+        Value::Array(variants) => variants.iter().map(|one| shape(one, namespace)).collect(),
+        Value::Object(attributes) => {
+            let inner = attributes.get("items").or(attributes.get("values"));
+            match (full_name(attributes, namespace), inner) {
+                (Some(full), _) => full.into(),
+                (None, Some(inner)) => {
+                    json!({"type": schema.get("type"), "of": shape(inner, namespace)})
+                }
+                (None, None) => json!(schema.get("type")),
+            }
+        }
+        _ => schema.clone(),
+    }
 }

@@ -1,5 +1,7 @@
 //! Encoding with a schema, and the lookup of a schema in a registry.
 
+use serde_json::Value;
+
 use super::*;
 
 fn encode(schema: &Schema, message: Option<&str>, json: &str) -> Result<Vec<u8>, String> {
@@ -179,5 +181,31 @@ fn a_schema_may_repeat_the_definition_of_a_referenced_type() {
     };
     let schema = order("string").unwrap();
     assert_eq!(text(&schema, b"\x02a"), r#"{"by":{"name":"a"}}"#);
-    assert!(order("long").is_err_and(|error| error.to_string().contains("duplicate")));
+    assert!(order("long").is_err_and(|error| error.to_string().contains("two different")));
+}
+
+#[test]
+fn a_repeated_definition_is_compared_at_every_depth() {
+    let twice = |first: Value, second: Value| {
+        let field = |name: &str, inner: Value| json!({"name": name, "type": {"type": "record", "name": "Item", "fields": [{"name": "x", "type": inner}]}});
+        avro(&json!({"type": "record", "name": "shop.Pair", "fields": [field("a", first), field("b", second)]}).to_string())
+    };
+    let colour = |symbol: &str| json!({"type": "enum", "name": "Colour", "symbols": [symbol]});
+    let list = |items: &str| json!({"type": "array", "items": items});
+    for second in [colour("RED"), json!("Colour"), json!("shop.Colour")] {
+        let schema = twice(colour("RED"), second).unwrap();
+        assert_eq!(
+            text(&schema, b"\0\0"),
+            r#"{"a":{"x":"RED"},"b":{"x":"RED"}}"#
+        );
+    }
+    for (first, second) in [
+        (json!(["null", "int"]), json!(["null", "string"])),
+        (list("int"), list("string")),
+        (colour("RED"), colour("BLUE")),
+    ] {
+        assert!(
+            twice(first, second).is_err_and(|error| error.to_string().contains("two different"))
+        );
+    }
 }
