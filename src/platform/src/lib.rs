@@ -21,7 +21,9 @@ pub use heap::resident_heap_bytes;
 pub use linux::*;
 #[cfg(any(feature = "portable", not(target_os = "linux")))]
 pub use portable::*;
+// Only the portable path uses this crate, and Cargo would warn of that on Linux.
 pub use released::retain_freed_buffers;
+use strandline_types as _;
 
 /// The resources that this process has used.
 #[derive(Clone, Copy, Debug)]

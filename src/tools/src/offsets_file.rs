@@ -35,8 +35,9 @@ fn parse(text: &str, group: Option<&str>) -> Result<OffsetsFile, String> {
         .split(['\r', '\n'])
         .find(|line| !line.trim().is_empty())
         .unwrap_or_default();
-    let delimiter = *b",;\t"
-        .into_iter()
+    let delimiter = b",;\t"
+        .iter()
+        .copied()
         .find(|one| first.bytes().filter(|byte| byte == one).count() >= 2);
     let mut reader = csv::ReaderBuilder::new()
         .has_headers(false)
