@@ -23,9 +23,9 @@ pub struct TestBroker {
 
 impl Drop for TestBroker {
     fn drop(&mut self) {
-        if self.broker.is_some() {
+        if let Some(broker) = &self.broker {
             let empty = TempDir::new().expect("a directory");
-            abandon(std::mem::replace(&mut self.directory, empty));
+            abandon(broker, Some(std::mem::replace(&mut self.directory, empty)));
         }
     }
 }

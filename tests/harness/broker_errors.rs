@@ -8,7 +8,9 @@
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::{Duration, Instant};
 
+use strandline_broker::Server;
 use tempfile::TempDir;
 use tokio::runtime::{Handle, Id};
 
@@ -45,7 +47,7 @@ static TESTS: Mutex<Vec<Test>> = Mutex::new(Vec::new());
 
 thread_local! {
     static MARK: Cell<Option<usize>> = const { Cell::new(None) };
-    static ABANDONED: RefCell<Vec<TempDir>> = const { RefCell::new(Vec::new()) };
+    static ABANDONED: RefCell<Vec<Abandoned>> = const { RefCell::new(Vec::new()) };
 }
 
 fn tests() -> MutexGuard<'static, Vec<Test>> {
@@ -145,10 +147,34 @@ pub fn allow_error(text: &str) {
     test.errors.retain(|line| !line.contains(text));
 }
 
+/// A broker that was not stopped. Its threads end with the test's thread, because thousands of idle
+/// threads slow the other tests down.
+struct Abandoned {
+    stop_threads: Option<Box<dyn FnOnce() + Send>>,
+    _directory: Option<TempDir>,
+}
+
+impl Drop for Abandoned {
+    fn drop(&mut self) {
+        let Some(stopping) = self.stop_threads.take().map(std::thread::spawn) else {
+            return;
+        };
+        // A test may have left a disk hung.
+        let deadline = Instant::now() + Duration::from_secs(2);
+        while !stopping.is_finished() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
 /// Keeps the directory of a broker that was not stopped until the test's thread ends. The broker's
 /// threads would otherwise log its removal as a failure.
-pub(crate) fn abandon(directory: TempDir) {
-    ABANDONED.with_borrow_mut(|kept| kept.push(directory));
+pub(crate) fn abandon(server: &Server, directory: Option<TempDir>) {
+    let abandoned = Abandoned {
+        stop_threads: server.thread_stopper().map(|stop| Box::new(stop) as _),
+        _directory: directory,
+    };
+    ABANDONED.with_borrow_mut(|kept| kept.push(abandoned));
 }
 
 /// Collects the errors of the calling test, and panics with them when it is dropped.

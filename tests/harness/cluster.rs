@@ -74,8 +74,8 @@ fn own_address() -> Ipv4Addr {
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
-        for id in self.running.keys() {
-            self.directories.remove(id).into_iter().for_each(abandon);
+        for (id, server) in &self.running {
+            abandon(server, self.directories.remove(id));
         }
     }
 }

@@ -140,6 +140,11 @@ impl Broker {
         Some(&tier.store)
     }
 
+    pub fn thread_stopper(&self) -> impl FnOnce() + Send + use<> {
+        let partitions = self.components.handler.services().partitions.clone();
+        move || partitions.stop_threads()
+    }
+
     /// Returns whether the logs were closed in time.
     pub async fn shutdown(self) -> bool {
         let components = &self.components;

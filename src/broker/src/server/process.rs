@@ -145,6 +145,12 @@ impl Server {
         self.broker.as_ref()?.stores()
     }
 
+    /// For a broker that is dropped without a shutdown: a blocking call that ends the threads of its log directories.
+    #[doc(hidden)]
+    pub fn thread_stopper(&self) -> Option<impl FnOnce() + Send + use<>> {
+        self.broker.as_ref().map(Broker::thread_stopper)
+    }
+
     /// Returns the reason when the process cannot continue as a member of its cluster.
     pub async fn failed(&self) -> String {
         let registration = async {

@@ -466,6 +466,15 @@ impl PartitionManager {
         Ok(())
     }
 
+    /// Closes every log, and ends the threads of the log directories. Blocks.
+    #[doc(hidden)]
+    pub fn stop_threads(&self) {
+        self.unlinker.stop();
+        self.shards.stop();
+        self.read_threads.stop();
+        self.log_dirs.flushers.iter().for_each(Flusher::stop);
+    }
+
     /// Closes every log, flushes, writes checkpoints and the clean-shutdown markers. Nothing may
     /// append any more.
     pub async fn shutdown(self: &Arc<Self>) {
@@ -485,9 +494,7 @@ impl PartitionManager {
         let finish = tokio::task::spawn_blocking(move || {
             manager.unlinker.stop();
             manager.write_checkpoints();
-            manager.shards.stop();
-            manager.read_threads.stop();
-            manager.log_dirs.flushers.iter().for_each(Flusher::stop);
+            manager.stop_threads();
             for (index, dir) in manager.log_dirs.usable() {
                 if closed.contains(&index)
                     && let Err(error) = dir.mark_clean()
