@@ -69,7 +69,11 @@ fn count(tokens: TokenStream, inside: &mut BTreeSet<String>, used: &mut BTreeMap
     while let Some(tree) = trees.get(at) {
         at += 1;
         match tree {
-            TokenTree::Ident(word) if *word == "use" => {
+            // `use<…>` in a return type is no import.
+            TokenTree::Ident(word)
+                if *word == "use"
+                    && !matches!(trees.get(at), Some(TokenTree::Punct(p)) if p.as_char() == '<') =>
+            {
                 while trees
                     .get(at)
                     .is_some_and(|t| !matches!(t, TokenTree::Punct(p) if p.as_char() == ';'))

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::*;
 
 pub(crate) const LISTENER: (&str, &str) = ("strandline.registry.listener", "127.0.0.1:0");
+pub(crate) const MORE_MEMORY: (&str, &str) = ("strandline.registry.memory.bytes", "8388608");
 pub(crate) const TOPIC: &str = "_schemas";
 
 #[derive(Clone)]

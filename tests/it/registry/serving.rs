@@ -6,6 +6,7 @@ use futures::future::join_all;
 use strandline_tests::TestCluster;
 
 use super::*;
+use crate::replica::compaction_settings::set;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_change_creates_the_topic_which_no_client_can_harm() {
@@ -149,7 +150,17 @@ async fn a_full_registry_rejects_new_schemas_and_serves_the_others() {
     assert_eq!(registry.register("a", &large("a")).await, id);
     registry.get("DELETE /subjects/a").await;
     registry.get("DELETE /subjects/a?permanent=true").await;
-    assert!(registry.register("b", &large("b")).await > id);
+    let id_of_b = registry.register("b", &large("b")).await;
+    assert!(id_of_b > id);
+
+    let line = "POST /subjects/c/versions";
+    registry.rejects(line, &large("c"), 422, "is full").await;
+    set(&broker, 4, "1", &[MORE_MEMORY]).await;
+    eventually("the registry has room", || async {
+        (registry.call(line, &large("c")).await.0 == 200).then_some(())
+    })
+    .await;
+    assert!(registry.register("c", &large("c")).await > id_of_b);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -156,7 +156,7 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon`, `replica::recycling` and the modules of `remote` change their settings at run time.
+    // `cluster::cordon`, `registry::serving`, `replica::recycling` and the modules of `remote` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
@@ -164,6 +164,7 @@ async fn a_setting_without_a_row_is_reported() {
         crate::bystander::GATHERING_SETTINGS.into(),
         vec![
             UNCLEAN,
+            crate::registry::MORE_MEMORY,
             crate::replica::follower_cache::SETTING,
             crate::replica::roll_jitter::JITTER,
             ("cordoned.log.dirs", "*"),
