@@ -32,7 +32,7 @@ LOAD = pathlib.Path(os.environ.get("LOAD") or ROOT / "target/profiling/load").ab
 # The command that starts each broker; see disks.py.
 LAUNCHER = []
 RECORD = 1024
-FRANZ = CACHE / "bin/franz"
+FRANZ = CACHE / "bin/franz-bench"
 TOOLS = "org.apache.kafka.tools."
 # A property with this name is added to `listeners`.
 MORE_LISTENERS = "listeners+="
