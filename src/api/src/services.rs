@@ -51,11 +51,14 @@ pub struct Services {
     pub listeners: Arc<ListenerTable>,
     pub outbox: Outbox,
     pub traffic: Arc<Traffic>,
-    #[doc(hidden)]
-    pub registry: super::registry::SchemaRegistry,
 }
 
 impl Services {
+    #[doc(hidden)]
+    pub fn registry(&self) -> &super::registry::SchemaRegistry {
+        &self.outbox.registry
+    }
+
     /// Waits until this broker acts on everything that was committed before the call; `false` after a deadline.
     pub(crate) async fn wait_until_applied(&self) -> bool {
         wait_until_current(&self.node, &self.partitions).await

@@ -25,7 +25,7 @@ pub(crate) fn pools(
     pools.extend(memory_pools(&broker.memory.groups));
     pools.push(broker.partitions.producer_pool_usage());
     pools.push(broker.share.pool());
-    pools.push(broker.registry.pool(&broker.node));
+    pools.push(broker.registry().pool(&broker.node));
     pools.extend(broker.tier.iter().flat_map(|tier| remote_pools(tier)));
     pools
 }

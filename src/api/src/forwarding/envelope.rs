@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::panic::AssertUnwindSafe;
 
 use minicbor::{Decode, Encode};
 use strandline_node::security::peer::Peer;
@@ -14,6 +15,7 @@ use strandline_wire::frame::{RequestFrame, ResponseFrame};
 
 use super::ForwardError;
 use crate::RequestHandler;
+use crate::registry::SchemaRegistry;
 use crate::response::Answer;
 
 const SIZE_PREFIX_BYTES: usize = 4;
@@ -93,9 +95,13 @@ fn read_frame(frame: &ResponseFrame) -> io::Result<Vec<u8>> {
     Ok(all)
 }
 
-/// The envelopes of requests in flight, until their receivers collect them.
+/// The envelopes of requests in flight, until their receivers collect them, and the state of the schema registry.
 #[derive(Default)]
-pub struct Outbox(Mutex<HashMap<Ticket, Envelope>>);
+pub struct Outbox {
+    envelopes: Mutex<HashMap<Ticket, Envelope>>,
+    /// The released `Services` can get no further field. The released `Outbox` is unwind safe.
+    pub(crate) registry: AssertUnwindSafe<SchemaRegistry>,
+}
 
 /// Withdraws its envelope when dropped.
 pub(super) struct Posted<'a> {
@@ -106,7 +112,7 @@ pub(super) struct Posted<'a> {
 impl Outbox {
     pub(super) fn post(&self, envelope: Envelope) -> Posted<'_> {
         let ticket = rand::random();
-        self.0.lock().entry(ticket).or_insert(envelope);
+        self.envelopes.lock().entry(ticket).or_insert(envelope);
         Posted {
             outbox: self,
             ticket,
@@ -114,7 +120,7 @@ impl Outbox {
     }
 
     pub(super) fn take(&self, ticket: Ticket) -> Option<Envelope> {
-        self.0.lock().remove(&ticket)
+        self.envelopes.lock().remove(&ticket)
     }
 }
 

@@ -110,7 +110,7 @@ pub(super) async fn status(call: &Call) -> Result<Response, Outcome> {
     let leadership = Leadership::find(call)?;
     confirm(call, leadership.as_ref()).await?;
     let registry = snapshot(call, leadership.as_ref()).await?;
-    let slot = call.services.registry.checks.take(String::new()).await;
+    let slot = call.services.registry().checks.take(String::new()).await;
     let counting = tokio::task::spawn_blocking(move || (registry.summary(), slot).0);
     let mut status = counting.await.map_err(Outcome::not_served)?;
     let node = &call.services.node;
@@ -149,7 +149,7 @@ pub(super) async fn release(call: &Call) -> Result<Response, Outcome> {
     confirm(call, Leadership::find(call)?.as_ref()).await?;
     if Owner::of(&call.image()) == Owner::Strandline {
         // No change is in flight when the command returns.
-        let _turn = call.services.registry.writers.take(String::new()).await;
+        let _turn = call.services.registry().writers.take(String::new()).await;
         submit(call, RegistryCommand::Release)
             .await
             .map_err(failure)?;

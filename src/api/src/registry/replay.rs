@@ -82,7 +82,7 @@ impl Replay {
 
 /// The state with every record that is committed now. Cancel safe: the next call continues.
 pub(super) async fn catch_up(call: &Call, leadership: &Leadership) -> Result<Registry, Outcome> {
-    let service = &call.services.registry;
+    let service = call.services.registry();
     let mut current = service.replay.lock().await;
     leadership.check()?;
     let end = leadership.partition.view().last_stable_offset;
@@ -193,7 +193,7 @@ fn apply(
 /// loads the topic only when a request needs it.
 pub async fn follow_schemas(handler: RequestHandler) {
     let call = Call::of_broker(handler.0, ApiKey::Fetch, 0);
-    let service = &call.services.registry;
+    let service = call.services.registry();
     let has_listener = call.services.node.settings.registry_listener().is_some();
     let mut reported = None;
     loop {

@@ -84,11 +84,11 @@ impl RequestHandler {
             return Ok(None);
         };
         let slots = if *may_change {
-            &self.0.registry.changing_requests
+            &self.0.registry().changing_requests
         } else if Request::new(method, target, Vec::new())?.is_heavy() {
-            &self.0.registry.heavy_requests
+            &self.0.registry().heavy_requests
         } else {
-            &self.0.registry.light_requests
+            &self.0.registry().light_requests
         };
         let taken = tokio::time::timeout_at(deadline, slots.take(user_of(peer))).await;
         taken

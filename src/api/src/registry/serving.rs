@@ -185,7 +185,7 @@ pub(super) async fn decide(
         })
     };
     let slot = if is_heavy {
-        Some(call.services.registry.checks.take(user.to_owned()).await)
+        Some(call.services.registry().checks.take(user.to_owned()).await)
     } else {
         None
     };

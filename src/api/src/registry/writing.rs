@@ -41,7 +41,7 @@ pub(super) async fn commit(
     change: Arc<Change>,
     audit: impl FnOnce(),
 ) -> Result<Option<Response>, Outcome> {
-    let service = &call.services.registry;
+    let service = call.services.registry();
     let _turn = service.writers.take(user.to_owned()).await;
     require_claim(&call.image())?;
     wait_for_earlier_appends(leadership).await?;
@@ -104,7 +104,7 @@ async fn wait_for_earlier_appends(leadership: &Leadership) -> Result<(), Outcome
 
 /// An id is spent even if its append fails.
 async fn take_id(call: &Call, leadership: &Leadership, highest_id: i32) -> Result<i32, Outcome> {
-    let reserved = &call.services.registry.ids;
+    let reserved = &call.services.registry().ids;
     let image = call.image();
     let before = image.registry_claim().last_reserved_id;
     let kept = reserved.lock().take();

@@ -35,7 +35,7 @@ use crate::network::{Reconfigurer, SocketServer};
 use crate::pools::pools;
 use strandline_api::fetch_session::FetchSessions;
 use strandline_api::forwarding::Outbox;
-use strandline_api::registry::{SchemaRegistry, follow_schemas};
+use strandline_api::registry::follow_schemas;
 use strandline_api::telemetry::ClientTelemetry;
 use strandline_api::traffic::TrafficSampler;
 use strandline_api::{RequestHandler, Services};
@@ -190,7 +190,6 @@ impl Components {
             relay,
             outbox: Outbox::default(),
             traffic: Arc::default(),
-            registry: SchemaRegistry::default(),
             balancer,
             recovery,
             node,
