@@ -43,7 +43,7 @@ ENTRYPOINT ["minio"]
 FROM ${MINIO_IMAGE} AS minio
 
 FROM go AS versitygw-build
-RUN go install github.com/versity/versitygw/cmd/versitygw@v1.8.0
+RUN go install github.com/versity/versitygw/cmd/versitygw@v1.12.0
 
 FROM debian:bookworm-slim AS versitygw-source
 COPY --from=versitygw-build /go/bin/versitygw /usr/local/bin/

@@ -16,7 +16,7 @@ install_store() {
     modules=$CACHE/$1
     case $1 in
         minio) install_minio ;;
-        versitygw) [ -x "$CACHE/bin/versitygw" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/versity/versitygw/cmd/versitygw@v1.8.0 ;;
+        versitygw) [ -x "$CACHE/bin/versitygw" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/versity/versitygw/cmd/versitygw@v1.12.0 ;;
         gofakes3) [ -x "$CACHE/bin/gofakes3" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/johannesboyne/gofakes3/cmd/gofakes3@v1.2.0 ;;
         rclone) [ -x "$CACHE/bin/rclone" ] || CGO_ENABLED=0 GOBIN="$CACHE/bin" go install github.com/rclone/rclone@v1.76.0 ;;
         moto) install_moto ;;
