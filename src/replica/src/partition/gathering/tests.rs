@@ -263,14 +263,20 @@ fn a_producer_that_waits_for_each_response_is_never_tried() {
 
 #[test]
 fn a_producer_that_waits_for_each_response_seldom_waits_beside_a_busy_one_of_its_topic() {
-    let mut waiting = Producer::new(1, 9, 1);
-    waiting.logs.drain(..8);
-    let [busy, waiting] = Directory::new([Producer::new(1, 8, 5), waiting]).run(30_000);
-    assert!(busy.bypassed > 20 * busy.journaled, "{busy:?}");
-    assert!(
-        waiting.delayed <= 6 && waiting.flushes > 10_000,
-        "{waiting:?}"
-    );
+    // On the slower disk, the topic falls silent during each flush.
+    for commit_ms in [2, 20] {
+        let mut waiting = Producer::new(1, 9, 1);
+        waiting.logs.drain(..8);
+        let mut directory = Directory::new([Producer::new(1, 8, 5), waiting]);
+        directory.limits.min_bytes_per_second = (64 << 20) / u64::from(commit_ms);
+        directory.commit_time = commit_ms * MS;
+        let [busy, waiting] = directory.run(30_000);
+        assert!(busy.bypassed > 20 * busy.journaled, "{busy:?}");
+        assert!(
+            waiting.delayed <= 6 && waiting.flushes > 20_000 / u64::from(commit_ms),
+            "{waiting:?}"
+        );
+    }
 }
 
 #[test]

@@ -47,8 +47,8 @@ struct Waiting<Request> {
     bytes: u64,
 }
 
-/// A partition's latest waits, which have lasted the longest time and added nothing. Its producer
-/// waits for each response, while other producers keep the topic from falling silent.
+/// A partition's latest waits, which have lasted at least for a silence and added nothing. Its
+/// producer waits for each response, while other producers make the topic's gathering pay.
 struct FutileWaits {
     count: u32,
     last: Instant,
@@ -129,7 +129,7 @@ impl<Request: Unflushed> GatheredTopic<Request> {
             let (_, partition) = request.partition();
             if bytes > waiting.first_bytes {
                 self.futile.remove(&partition);
-            } else if now.saturating_duration_since(waiting.since) >= max_wait {
+            } else if now.saturating_duration_since(waiting.since) >= max_wait.min(SILENCE) {
                 let before = self.futile.get(&partition).map_or(0, |waits| waits.count);
                 let count = before.saturating_add(1);
                 self.futile
