@@ -35,7 +35,7 @@ mod scan;
 mod segment_file;
 mod settling;
 #[cfg(test)]
-mod shortage_tests;
+pub(crate) mod shortage_tests;
 #[cfg(test)]
 mod tests;
 
@@ -556,12 +556,14 @@ impl Journal {
         self.settled()?;
         self.named.clear();
         self.buffers.write_all()?;
-        self.created = None;
         if !self.has_files() {
+            self.created = None;
             return Ok(());
         }
         self.file_system.sync()?;
         self.settling.flush_recycled(self.segments.values())?;
+        // A journal whose removal is postponed keeps its age, so that the next check repeats the removal.
+        self.created = None;
         self.settling = Settling::default();
         let names = self.file_names();
         (self.active, self.other) = (None, None);

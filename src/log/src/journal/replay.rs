@@ -67,7 +67,9 @@ fn replay_one(directory: &Path, journal: Contents) -> io::Result<u64> {
         if let Some(ranges) = journal.ranges.get(&file.id)
             && !is_lookalike(&journal, file, &files, &file_system)
         {
-            missing += restore(&journal, file, ranges, Offset::MAX, &file_system)?;
+            // A release that does not know this journal may have sealed the segment since.
+            let end_offset = file.next_record_offset;
+            missing += restore(&journal, file, ranges, end_offset, &file_system)?;
         }
     }
     for (file, ranges) in copies {

@@ -377,6 +377,35 @@ fn a_journal_of_level_5_displaces_no_batch_that_an_earlier_release_has_acknowled
 }
 
 #[test]
+fn a_range_is_not_appended_to_a_segment_whose_successor_has_its_offsets() {
+    for successor_batches in [0, 1] {
+        let Crashed {
+            directory, logs, ..
+        } = Crashed::with(|journal| journal.set_level_5(true).unwrap());
+        let path = directory.path();
+        drop(logs);
+        let whole = fs::read(segment(path, 0)).unwrap();
+        let first_batch = &whole[..whole.len() / BATCHES as usize];
+        // A release that does not know this journal finds only the first batch, and rolls.
+        let file = File::options().write(true).open(segment(path, 0)).unwrap();
+        file.set_len(first_batch.len() as u64).unwrap();
+        let mut log = open(&path.join("t-0"), 0, false).unwrap();
+        log.seal_active().unwrap();
+        for _ in 0..successor_batches {
+            append(&mut log, batch(1, 777)).unwrap();
+        }
+        drop(log);
+        replay(path).unwrap();
+        let expected = if successor_batches > 0 {
+            first_batch
+        } else {
+            &whole
+        };
+        assert!(fs::read(segment(path, 0)).unwrap() == expected);
+    }
+}
+
+#[test]
 fn a_range_is_not_written_into_the_middle_of_a_later_batch() {
     let Crashed {
         directory, logs, ..

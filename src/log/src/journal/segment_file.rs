@@ -20,6 +20,8 @@ pub(super) struct SegmentFile {
     pub base_offset: Offset,
     /// Where the next segment begins; [`Offset::MAX`] for the last one.
     pub end_offset: Offset,
+    /// The same without empty segments, which a failed roll may have left.
+    pub next_record_offset: Offset,
 }
 
 /// The segments in all directories of partitions, also in those that were renamed. Other directories, such as
@@ -61,12 +63,18 @@ fn segments_in(partition: &Path) -> io::Result<Vec<SegmentFile>> {
             bytes: metadata.len(),
             base_offset,
             end_offset: Offset::MAX,
+            next_record_offset: Offset::MAX,
         });
     }
     segments.sort_unstable_by_key(|segment| segment.base_offset);
     let mut end_offset = Offset::MAX;
+    let mut next_record_offset = Offset::MAX;
     for segment in segments.iter_mut().rev() {
         segment.end_offset = std::mem::replace(&mut end_offset, segment.base_offset);
+        segment.next_record_offset = next_record_offset;
+        if segment.bytes > 0 {
+            next_record_offset = segment.base_offset;
+        }
     }
     Ok(segments)
 }

@@ -14,7 +14,7 @@ use crate::scenario_tests::{append, batch};
 const ALONE: &str = "STRANDLINE_TEST_IS_ALONE";
 
 /// Whether this is the test's own process. If not, runs the test in one.
-fn is_alone(name: &str) -> bool {
+pub(crate) fn is_alone(name: &str) -> bool {
     if std::env::var_os(ALONE).is_some() {
         let limit = Rlimit {
             current: Some(200),
@@ -30,7 +30,7 @@ fn is_alone(name: &str) -> bool {
     false
 }
 
-fn take_descriptors() -> Vec<File> {
+pub(crate) fn take_descriptors() -> Vec<File> {
     std::iter::from_fn(|| File::open("/dev/null").ok()).collect()
 }
 

@@ -16,6 +16,7 @@ use strandline_wire::compression::Compression;
 use uuid::Uuid;
 
 use super::segment_file_bytes;
+use crate::journal::shortage_tests::{is_alone, take_descriptors};
 use crate::read_tests::on_disk;
 use crate::scenario_tests::{EPOCH, append, flush, open};
 use crate::{FlushJournal, LogDir, PartitionLog, Segment};
@@ -415,6 +416,27 @@ fn the_journal_takes_a_recycled_segment_only_at_level_5() {
         let left = replica.journal.commit(&[active]).unwrap();
         assert_eq!(left.is_empty(), has_level_5);
     }
+}
+
+#[test]
+fn a_journal_whose_removal_waits_for_a_file_descriptor_keeps_its_age() {
+    if !is_alone("a_journal_whose_removal_waits_for_a_file_descriptor_keeps_its_age") {
+        return;
+    }
+    let mut replica = Replica::recycled();
+    append(&mut replica.log, batch(2)).unwrap();
+    replica.commit();
+    replica.journal.write_buffers().unwrap();
+    // The files of another log displace that of the recycled segment.
+    crate::limit_open_files(1);
+    let _other = Replica::new();
+    let taken = take_descriptors();
+    let cleared = replica.journal.clear();
+    drop(taken);
+    assert!(cleared.unwrap_err().postpones_flush());
+    assert!(replica.journal.age().is_some());
+    replica.journal.clear().unwrap();
+    assert_eq!(replica.journal.age(), None);
 }
 
 #[test]
