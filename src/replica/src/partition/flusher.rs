@@ -258,8 +258,10 @@ fn flush_segments((mut request, flushes): PoolJob, disk: &Disk, shared: &SharedS
         pages.extend(kept_bytes.and_then(|bytes| flush.pages_before(bytes)));
     }
     let flushed = disk.flush(|| flushes.into_iter().try_for_each(SegmentFlush::run));
+    // The replica may have been elected during the flush.
+    let may_evict = flushed.is_ok() && !request.partition.is_leader();
     request.report(flushed);
-    if flushed.is_ok() {
+    if may_evict {
         pages.into_iter().for_each(FlushedPages::evict);
     }
 }
