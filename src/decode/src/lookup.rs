@@ -157,6 +157,7 @@ impl Lookup {
         if !references.is_empty() && found.subject.is_none() && self.open.is_empty() {
             let mut request = request;
             request.segments.push("subjects".into());
+            request.query.push(("deleted", "true".into()));
             self.request = Some(request);
             self.step = Step::Context;
             self.open.push((name, found));

@@ -198,6 +198,10 @@ fn normalise(schema: &mut Value) {
             *schema = kind.take();
             normalise(schema);
         }
+        // Only these types have a name. The library would take any other for a definition too.
+        Some(kind) if !["record", "enum", "fixed"].iter().any(|name| kind == name) => {
+            attributes.remove("name");
+        }
         _ => {}
     }
 }

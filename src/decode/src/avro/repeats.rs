@@ -90,7 +90,7 @@ fn qualified(name: &str, namespace: &str) -> String {
     }
 }
 
-/// The symbols, the size, and each field's name and type.
+/// The symbols, the size, the logical type, and each field's name and type.
 fn outline(attributes: &Map<String, Value>, namespace: &str) -> Value {
     let fields = attributes.get("fields").and_then(Value::as_array);
     let fields = fields.into_iter().flatten().map(|field| {
@@ -98,10 +98,18 @@ fn outline(attributes: &Map<String, Value>, namespace: &str) -> Value {
         json!([field.get("name"), of_field])
     });
     let fields: Vec<_> = fields.collect();
-    json!([attributes.get("symbols"), attributes.get("size"), fields])
+    let [symbols, size] = ["symbols", "size"].map(|key| attributes.get(key));
+    json!([symbols, size, logical_type(attributes), fields])
 }
 
-/// A type without its annotations. The definition of a named type becomes its full name, as does a use.
+fn logical_type(attributes: &Map<String, Value>) -> Option<Value> {
+    Some(json!([
+        attributes.get("logicalType")?,
+        attributes.get("scale")
+    ]))
+}
+
+/// A type with its logical type, but without other annotations. The definition of a named type becomes its full name, as does a use.
 fn shape(schema: &Value, namespace: &str) -> Value {
     match schema {
         Value::String(name) if !TYPES.split(' ').any(|known| known == name) => {
@@ -115,7 +123,10 @@ fn shape(schema: &Value, namespace: &str) -> Value {
                 (None, Some(inner)) => {
                     json!({"type": schema.get("type"), "of": shape(inner, namespace)})
                 }
-                (None, None) => json!(schema.get("type")),
+                (None, None) => match logical_type(attributes) {
+                    Some(logical) => json!({"type": schema.get("type"), "as": logical}),
+                    None => json!(schema.get("type")),
+                },
             }
         }
         _ => schema.clone(),

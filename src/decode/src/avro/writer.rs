@@ -28,6 +28,21 @@ pub(super) struct Mismatch(pub String, pub String);
 type Result<T = ()> = std::result::Result<T, Mismatch>;
 type Object<'a> = BTreeMap<String, &'a RawValue>;
 
+/// The order in which the variants of a union are tried.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    NamedRecord,
+    Plain,
+    /// The reader shows times and decimals as strings, so a number more likely has another type.
+    TimeAsNumber,
+    /// A float would round a long.
+    Double,
+    Float,
+    DecimalAsNumber,
+    /// `{"string": "a"}`.
+    AvroForm,
+}
+
 fn mismatch(reason: impl std::fmt::Display) -> Mismatch {
     Mismatch(String::new(), reason.to_string())
 }
@@ -172,17 +187,25 @@ impl<'a> Writer<'a> {
         self.work += variants.len() * WORK_PER_VALUE;
         let mut attempts = Vec::new();
         for (index, variant) in variants.iter().enumerate() {
-            let kind = &self.nodes.get(*variant).map_err(mismatch)?.type_;
+            let node = self.nodes.get(*variant).map_err(mismatch)?;
+            let kind = &node.type_;
             let is_named = needs_names && matches!(kind, RegularType::Record(_));
             if let Some((_, inner)) = entry.as_ref().filter(|(name, _)| has_name(kind, name)) {
-                attempts.push((if is_named { 0 } else { 4 }, index, *variant, inner.get()));
+                let rank = if is_named {
+                    Rank::NamedRecord
+                } else {
+                    Rank::AvroForm
+                };
+                attempts.push((rank, index, *variant, inner.get()));
             }
-            // A float would round a long.
             let rank = match kind {
                 _ if is_named => continue,
-                RegularType::Float => 3,
-                RegularType::Double => 2,
-                _ => 1,
+                RegularType::Float => Rank::Float,
+                RegularType::Double => Rank::Double,
+                _ if json.starts_with('"') => Rank::Plain,
+                _ if Time::of(node).is_some() => Rank::TimeAsNumber,
+                _ if decimal_of(node).is_some() || is_big_decimal(node) => Rank::DecimalAsNumber,
+                _ => Rank::Plain,
             };
             attempts.push((rank, index, *variant, json));
         }
@@ -193,9 +216,9 @@ impl<'a> Writer<'a> {
             let start = self.bytes.len();
             write_long(&mut self.bytes, index as i64);
             match self.datum(variant, value, depth + 1) {
-                Ok(()) if rank == 1 && json.starts_with(['"', '{']) => {
+                Ok(()) if rank == Rank::Plain && json.starts_with(['"', '{']) => {
                     let others = attempts
-                        .filter(|(rank, ..)| *rank < 4)
+                        .filter(|(rank, ..)| *rank < Rank::AvroForm)
                         .map(|(_, _, other, _)| other);
                     return self.require_no_other(others, json, depth);
                 }

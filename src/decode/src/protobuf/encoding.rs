@@ -9,6 +9,9 @@ use prost_reflect::{
 use super::writer::MAX_DECLARED_FIELDS;
 use crate::DecodeError;
 
+/// For each key of the JSON, the library clears every variant of the key's `oneof`.
+const MAX_CLEARED_VARIANTS: usize = 1 << 26;
+
 /// Without a name, the file's first message is meant.
 pub(super) fn encode(
     file: &FileDescriptor,
@@ -23,6 +26,19 @@ pub(super) fn encode(
             name.unwrap_or_default()
         ))
     })?;
+    let largest_oneof =
+        |message: MessageDescriptor| message.oneofs().map(|oneof| oneof.fields().len()).max();
+    let variants = file
+        .parent_pool()
+        .all_messages()
+        .filter_map(largest_oneof)
+        .max();
+    let keys = json.bytes().filter(|byte| *byte == b':').count();
+    if keys.saturating_mul(variants.unwrap_or(0)) > MAX_CLEARED_VARIANTS {
+        return Err(DecodeError::new(
+            "the JSON has too many fields for a schema with such a large oneof",
+        ));
+    }
     let message = DynamicMessage::deserialize(
         descriptor.clone(),
         &mut serde_json::Deserializer::from_str(json),

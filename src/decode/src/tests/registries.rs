@@ -99,6 +99,9 @@ fn avro_values_keep_every_digit_or_are_rejected() {
             Ok(None),
         ),
         (&json!(["float", "double"]), "0.1234567890123", Ok(None)),
+        (&json!([logical("int", "date"), "long"]), "5", Ok(None)),
+        (&json!([decimal, "double"]), "1.5", Ok(None)),
+        (&json!(["null", fixed]), "1.5", Ok(Some(r#""1.50""#))),
         (
             &json!(["null", "string"]),
             r#"{"string":"a"}"#,
@@ -151,7 +154,11 @@ fn a_lookup_stays_in_its_context_and_takes_the_first_version_of_a_shared_type() 
                 assert_eq!(request.query, [("subject", "t-value".into())]);
                 json!({"schema": record("Order", "line", "Line"), "references": [reference("Line", 1), reference("Money", 1)]})
             }
-            "schemas/ids/1/subjects" => json!([":.eu:t-value"]),
+            "schemas/ids/1/subjects" => {
+                // The version may be soft-deleted.
+                assert!(request.query.contains(&("deleted", "true".into())));
+                json!([":.eu:t-value"])
+            }
             "subjects/:.eu:Line/versions/1" => {
                 json!({"subject": ":.eu:Line", "schema": record("Line", "price", "Money"), "references": [reference("Money", 2)]})
             }
@@ -199,7 +206,9 @@ fn a_repeated_definition_is_compared_at_every_depth() {
             r#"{"a":{"x":"RED"},"b":{"x":"RED"}}"#
         );
     }
+    let money = |scale: u32| json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
     for (first, second) in [
+        (money(2), money(4)),
         (json!(["null", "int"]), json!(["null", "string"])),
         (list("int"), list("string")),
         (colour("RED"), colour("BLUE")),
@@ -208,4 +217,26 @@ fn a_repeated_definition_is_compared_at_every_depth() {
             twice(first, second).is_err_and(|error| error.to_string().contains("two different"))
         );
     }
+}
+
+#[test]
+fn the_name_of_an_array_defines_no_type() {
+    let field = |name: &str, items: &str| json!({"name": name, "type": {"type": "array", "name": "item", "items": items}});
+    let fields = [field("a", "int"), field("b", "double")];
+    let schema = avro(&json!({"type": "record", "name": "R", "fields": fields}).to_string());
+    let encoded = encode(&schema.unwrap(), None, r#"{"a":[],"b":[1]}"#).unwrap();
+    assert_eq!(encoded, [&[0, 2], &1f64.to_le_bytes()[..], &[0]].concat());
+}
+
+#[test]
+fn many_values_of_a_huge_oneof_are_rejected_before_they_are_read() {
+    let variants: String = (1..=2000).map(|n| format!("bool v{n} = {n};")).collect();
+    let text = format!(
+        "syntax = 'proto3'; message L {{ repeated M m = 1; }} message M {{ oneof o {{ {variants} }} }}"
+    );
+    let schema = protobuf(&text).unwrap();
+    let list = |length| json!({"m": vec![json!({"v1": true}); length]}).to_string();
+    assert!(encode(&schema, None, &list(100)).is_ok());
+    let error = encode(&schema, None, &list(40_000)).unwrap_err();
+    assert!(error.contains("large oneof"), "{error}");
 }
