@@ -183,7 +183,7 @@ interface Search {
   direction: "forward" | "backward";
   from?: Seek;
   ranges?: OffsetRange[];
-  filter?: { pattern: string; regex: boolean; field?: string; path?: string; comparison: string };
+  filter?: { pattern: string; regex: boolean; field?: string; path?: string; comparison: string; dates?: "numbers" | "text" };
   formats: { key?: string; value?: string; dates?: "numbers" | "text" };
   isolation: string;
   limit: number;

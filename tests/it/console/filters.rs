@@ -20,7 +20,7 @@ async fn a_filter_finds_the_shown_text_and_compares_fields() {
         record(Some(b"77"), None, &[("trace", b"t-1")]),
         json(r#"{"note":"say \"hi\"\n","day":"2026-03-01","price":"10.50","gone":null}"#),
         json("[INFO] order 123 456 done"),
-        json(r#"{"sum":"12345678901234567.01","debt":-0.05,"o":{"x": [1]}}"#),
+        json(r#"{"sum":"12345678901234567.01","debt":-0.05,"took":["100s"],"o":{"x": [1]}}"#),
     ];
     append(&broker, "t", &records).await;
     let browser = Browser::at(broker.http_address());
@@ -43,6 +43,12 @@ async fn a_filter_finds_the_shown_text_and_compares_fields() {
             &[3],
         ),
         (field("status", "contains", "PAID"), &[0, 1]),
+        (field("took[0]", "greater", "20s"), &[7]),
+        (field("took[0]", "less", "20.5s"), &[]),
+        (field("took[0]", "less", "b"), &[7]),
+        (field("took[0]", "differs", "0"), &[7]),
+        (field("day", "differs", "0"), &[5]),
+        (field("debt", "differs", "30s"), &[7]),
         (field("status", "equals", "paid"), &[0]),
         (field("status", "equals", r#""paid""#), &[0]),
         (field("status", "differs", "paid"), &[1]),
@@ -78,6 +84,11 @@ async fn a_filter_finds_the_shown_text_and_compares_fields() {
         assert_eq!(offsets(&found), expected, "{filter}");
         let verdict = json!([found["stop"], found["undecoded"], found["missed_path"]]);
         assert_eq!(verdict, json!(["end", null, false]), "{filter}");
+    }
+    for (comparison, pattern) in [("greater", "1000"), ("equals", "2026-12-30")] {
+        let query = search(json!({"filter": field("o", comparison, pattern)}));
+        let undecoded = browser.ok("search", query).await["undecoded"].to_string();
+        assert!(undecoded.contains("a value is an object"), "{undecoded}");
     }
     let misspelt = search(json!({"filter": field("staus", "equals", "paid")}));
     assert_eq!(browser.ok("search", misspelt).await["missed_path"], true);

@@ -63,18 +63,41 @@ async fn json_is_encoded_with_a_schema_and_its_times_are_shown_and_compared_as_t
     );
 
     let query = |path: &str, comparison: &str, pattern: &str| {
-        search(json!({"filter": {"path": path, "comparison": comparison, "pattern": pattern}}))
+        let filter = json!({"path": path, "comparison": comparison, "pattern": pattern});
+        search(json!({"filter": filter, "formats": {"dates": "text"}}))
     };
+    // Dates are numbers by default, and a filter may see them in another form than the response has.
+    for (pattern, dates, expected) in [
+        ("1798585200000", Value::Null, 1),
+        ("2026-12-30", Value::Null, 1),
+        ("1798585200000", json!("text"), 0),
+    ] {
+        let filter =
+            json!({"path": "at", "comparison": "greater", "pattern": pattern, "dates": dates});
+        let found = browser
+            .ok("search", search(json!({"filter": filter})))
+            .await;
+        assert_eq!(
+            found["records"].as_array().unwrap().len(),
+            expected,
+            "{filter}"
+        );
+    }
     for (path, comparison, pattern, expected) in [
         ("at", "greater", "2026-12-30", Some(&[1][..])),
         ("at", "equals", "2026-12-29", Some(&[0])),
         ("at", "greater", "2026-12-30 07:00Z", Some(&[])),
         ("at", "greater", "2026-12-30T06:00+02:00", Some(&[1])),
         ("at", "less", "2026-12-30 00:30 +0100", Some(&[0])),
-        ("at", "greater", "1798585200000", Some(&[1])),
+        ("at", "greater", "1798585200", None),
+        ("at", "greater", "202612", None),
+        ("at", "contains", "00000", Some(&[])),
         ("at", "equals", "2026-12", Some(&[0, 1])),
         ("at", "greater", "2027", None),
         ("at", "less", "20261230", None),
+        ("at", "equals", "20261230", None),
+        ("at", "contains", "00.250", Some(&[1])),
+        ("amount", "equals", "1252", Some(&[1])),
         ("amount", "greater", "1000", Some(&[1])),
         ("amount", "greater", "100 EUR", None),
         ("at", "greater", "30.12.2026", None),

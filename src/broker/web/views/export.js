@@ -98,8 +98,10 @@ function fittingLimit(records) {
 async function readAll(search, signal, take) {
   /** @type {Set<string>} */
   const gaps = new Set();
+  // The filter must match the same records as in the list, which shows dates as text.
+  const filter = search.filter && { ...search.filter, dates: search.formats.dates };
   /** @type {Search} */
-  let request = { ...search, formats: { ...search.formats, dates: "numbers" }, limit: MAX_PAGE_RECORDS };
+  let request = { ...search, filter, formats: { ...search.formats, dates: "numbers" }, limit: MAX_PAGE_RECORDS };
   try {
     for (;;) {
       const found = await call("search", request, signal);

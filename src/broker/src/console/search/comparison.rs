@@ -1,4 +1,4 @@
-//! The kinds of values that a filter can order: numbers, times and texts. Values of different kinds
+//! The kinds of values that a filter can order: numbers, times, durations and texts. Values of different kinds
 //! have no order, and a search that meets such a pair says so.
 
 use std::cmp::Ordering;
@@ -9,6 +9,8 @@ pub(super) enum Operand {
     Number(Number),
     Time(Time),
     TimeOfDay(NaiveTime),
+    /// Protobuf's `Duration`, such as `1.5s`.
+    Seconds(Number),
     Text,
 }
 
@@ -19,6 +21,7 @@ impl Operand {
         number
             .or_else(|| Time::parse(text).map(Self::Time))
             .or_else(|| text.parse().ok().map(Self::TimeOfDay))
+            .or_else(|| Number::parse(text.strip_suffix('s')?).map(Self::Seconds))
             .unwrap_or(Self::Text)
     }
 
@@ -27,6 +30,7 @@ impl Operand {
             Self::Number(_) => "a number",
             Self::Time(_) => "a time",
             Self::TimeOfDay(_) => "a time of day",
+            Self::Seconds(_) => "a duration, such as 90s",
             Self::Text => "a text",
         }
     }

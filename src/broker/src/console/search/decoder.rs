@@ -32,7 +32,7 @@ pub(super) enum Format {
 pub(super) struct Formats {
     key: Format,
     value: Format,
-    dates: Dates,
+    pub dates: Dates,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

@@ -29,6 +29,8 @@ pub(super) struct FilterQuery {
     path: Option<String>,
     #[serde(default)]
     comparison: Comparison,
+    /// The form in which the filter sees dates, if the records are to be returned in another one.
+    dates: Option<Dates>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -77,7 +79,7 @@ impl Verdict {
 }
 
 impl Filter {
-    pub fn new(query: FilterQuery) -> Result<Self, ConsoleError> {
+    pub fn new(query: FilterQuery, shown: Dates) -> Result<Self, ConsoleError> {
         if query
             .pattern
             .len()
@@ -103,19 +105,10 @@ impl Filter {
             return Err(ConsoleError::Invalid(reason.into()));
         }
         let operand = Operand::of(&query.pattern);
-        // A number that may mean a year or a day is not compared with a time's stored number.
-        let digits = query.pattern.trim().len();
-        let is_year = match query.comparison {
-            Comparison::Contains => digits <= 4,
-            Comparison::Less | Comparison::Greater => [4, 8].contains(&digits),
-            Comparison::Equals | Comparison::Differs => false,
-        };
-        let is_number = matches!(operand, Operand::Number(_)) && !is_year;
         Ok(Self {
-            dates: if is_number {
-                Dates::Numbers
-            } else {
-                Dates::Text
+            dates: match operand {
+                Operand::Time(_) | Operand::TimeOfDay(_) => Dates::Text,
+                _ => query.dates.unwrap_or(shown),
             },
             test: ValueTest {
                 comparison: query.comparison,
@@ -281,13 +274,19 @@ impl ValueTest {
     /// is ordered as a number if it is one.
     fn hits_string(&self, text: &str) -> bool {
         let is_ordered = matches!(self.comparison, Comparison::Less | Comparison::Greater);
-        let is_time = matches!(self.operand, Operand::Time(_) | Operand::TimeOfDay(_));
-        if !is_ordered && (text == self.text || !is_time) {
+        if !is_ordered && (text == self.text || matches!(self.operand, Operand::Text)) {
             return text == self.text;
         }
         let value = Operand::of(text);
         let is_hit = match (&value, &self.operand) {
-            (Operand::Number(value), Operand::Number(wanted)) => {
+            // The number may be meant as a year, a day or the stored form.
+            (
+                Operand::Time(_) | Operand::TimeOfDay(_) | Operand::Seconds(_),
+                Operand::Number(_),
+            ) if self.comparison == Comparison::Equals => None,
+            (_, Operand::Number(_)) if !is_ordered => Some(false),
+            (Operand::Number(value), Operand::Number(wanted))
+            | (Operand::Seconds(value), Operand::Seconds(wanted)) => {
                 Some(self.accepts(value.compare(wanted)))
             }
             (Operand::Time(value), Operand::Time(wanted)) if is_ordered => {
@@ -298,13 +297,13 @@ impl ValueTest {
                 Some(self.accepts(value.cmp(wanted)))
             }
             // An amount with its unit is no text.
-            (Operand::Number(_), Operand::Text)
+            (Operand::Number(_) | Operand::Seconds(_), Operand::Text)
                 if self.text.contains(|c: char| c.is_ascii_digit()) =>
             {
                 None
             }
             // Some names of a field may be digits.
-            (Operand::Text | Operand::Number(_), Operand::Text) => {
+            (Operand::Text | Operand::Number(_) | Operand::Seconds(_), Operand::Text) => {
                 Some(self.accepts(text.cmp(&self.text)))
             }
             _ if !is_ordered || text.is_empty() => Some(false),
@@ -315,14 +314,27 @@ impl ValueTest {
 
     /// `json` is no string.
     fn hits_number(&self, json: &str) -> bool {
+        let is_ordered = matches!(self.comparison, Comparison::Less | Comparison::Greater);
         let Some(value) = Number::parse(json) else {
+            // Protobuf's `Date` and `Money` are objects.
+            let is_time = matches!(self.operand, Operand::Time(_) | Operand::TimeOfDay(_));
+            let kind = match json.bytes().next() {
+                Some(b'{') if is_ordered || is_time => "an object",
+                Some(b'[') if is_ordered || is_time => "a list",
+                Some(b't' | b'f') if is_ordered => "a boolean",
+                _ => return false,
+            };
+            self.mismatch.set(Some(kind));
             return false;
         };
-        let is_ordered = matches!(self.comparison, Comparison::Less | Comparison::Greater);
         match &self.operand {
             Operand::Number(wanted) => self.accepts(value.compare(wanted)),
-            Operand::Text if !is_ordered && !is_ambiguous_number(&self.text) => false,
-            Operand::Text | Operand::Time(_) | Operand::TimeOfDay(_) => {
+            Operand::Text | Operand::Seconds(_)
+                if !is_ordered && !is_ambiguous_number(&self.text) =>
+            {
+                false
+            }
+            Operand::Text | Operand::Time(_) | Operand::TimeOfDay(_) | Operand::Seconds(_) => {
                 self.note_mismatch(&Operand::Number(value))
             }
         }

@@ -106,7 +106,11 @@ impl UserClient {
         search.validate()?;
         let mut scanner = Scanner {
             decoder: Decoder::new(&topic.name, search.formats, Schemas::of(&self, schemas)),
-            filter: search.filter.take().map(Filter::new).transpose()?,
+            filter: search
+                .filter
+                .take()
+                .map(|query| Filter::new(query, search.formats.dates))
+                .transpose()?,
             direction: search.direction,
             limit: search.limit as usize,
             shown_bytes: SHOWN_BYTES.checked_div(search.limit).unwrap_or(0) as usize,

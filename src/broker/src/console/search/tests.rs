@@ -51,7 +51,7 @@ fn search_all(
 ) -> Vec<preview::RecordPreview> {
     let filter = serde_json::from_value(json!({"pattern": "needle."})).unwrap();
     let mut scanner = Scanner {
-        filter: Some(Filter::new(filter).unwrap()),
+        filter: Some(Filter::new(filter, strandline_decode::Dates::Numbers).unwrap()),
         ..scanner(direction, rng.random_range(1..30))
     };
     let (mut all, mut ranges) = (
