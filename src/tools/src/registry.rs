@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use strandline_decode::json::is_json;
 use strandline_decode::lookup::{Get, Lookup};
 use strandline_decode::{DecodeError, Schema, SchemaId};
 use strandline_security::Secret;
@@ -43,11 +44,16 @@ pub enum RegistryFailure {
 }
 
 impl RegistryFailure {
-    /// Whether other schemas may still be read.
+    /// Whether the record is at fault. A wrong address or a missing ACL must not cost a record.
     pub(crate) fn concerns_one_schema(&self) -> bool {
         matches!(
             self,
-            Self::Missing | Self::Refused { .. } | Self::Unusable(_)
+            Self::Missing
+                | Self::Refused {
+                    status: 400 | 422,
+                    ..
+                }
+                | Self::Unusable(_)
         )
     }
 }
@@ -189,7 +195,12 @@ impl RegistryClient {
                     Err(_) => format!("no response within {} s", TIMEOUT.as_secs()),
                     Ok(Err(error)) => error.to_string(),
                     Ok(Ok((status, body))) => match status.as_u16() {
-                        200 => return Ok(body),
+                        200 if is_json(&body) => return Ok(body),
+                        200 => {
+                            return Err(settings(
+                                "the response is not JSON, so the address is not that of a schema registry",
+                            ));
+                        }
                         401 => {
                             return Err(settings(format!(
                                 "the schema registry responds with {status}; check {USER_INFO}"

@@ -3,6 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use strandline_client::Consumed;
@@ -15,6 +16,8 @@ use crate::registry::{RegistryClient, RegistryFailure};
 
 const MAX_CACHED_BYTES: usize = 256 << 20;
 const ENTRY_BYTES: usize = 1 << 10;
+/// A mirror's record may arrive before its schema.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
 
 pub(crate) const READER_PROPERTIES: [&str; 8] = [
     "key.schema.subject",
@@ -59,8 +62,8 @@ impl Part {
     }
 }
 
-/// By subject and id, because each context has its own ids.
-type Schemas = HashMap<(String, SchemaId), Result<Schema, RegistryFailure>>;
+/// By subject and id, because each context has its own ids. A failure has its time.
+type Schemas = HashMap<(String, SchemaId), Result<Schema, (RegistryFailure, Instant)>>;
 
 pub(crate) struct SchemaDecoder {
     client: RegistryClient,
@@ -85,13 +88,21 @@ impl SchemaDecoder {
         }
     }
 
-    /// Fails only if the registry is unavailable, which is no fault of the record.
+    /// Fails only for a reason that is no fault of the record.
     pub async fn look_up(&self, consumed: &Consumed, part: Part) -> Result<(), RegistryFailure> {
         let Some(frame) = part.frame(consumed) else {
             return Ok(());
         };
         let key = (part.subject(&consumed.topic), frame.id);
-        if !self.schemas.borrow().contains_key(&key) {
+        let is_known = self
+            .schemas
+            .borrow()
+            .get(&key)
+            .is_some_and(|known| match known {
+                Ok(_) => true,
+                Err((_, failed_at)) => failed_at.elapsed() < FAILURE_LIFETIME,
+            });
+        if !is_known {
             let loaded = match self.client.load(Lookup::by_id(frame.id, &key.0)).await {
                 Err(failure) if !failure.concerns_one_schema() => return Err(failure),
                 loaded => loaded,
@@ -100,9 +111,9 @@ impl SchemaDecoder {
                 .as_ref()
                 .map_or(0, |(_, schema)| schema.memory_bytes());
             self.bytes.set(self.bytes.get() + ENTRY_BYTES + bytes);
-            self.schemas
-                .borrow_mut()
-                .insert(key, loaded.map(|(_, schema)| schema));
+            let entry = loaded.map(|(_, schema)| schema);
+            let entry = entry.map_err(|failure| (failure, Instant::now()));
+            self.schemas.borrow_mut().insert(key, entry);
         }
         Ok(())
     }
@@ -124,7 +135,7 @@ impl SchemaDecoder {
         };
         let decoded = schema
             .as_ref()
-            .map_err(|reason| failed(reason))?
+            .map_err(|(reason, _)| failed(reason))?
             .decode_with(&frame, Dates::Text);
         let decoded = decoded.map_err(|error| failed(&error))?;
         if decoded.omission.is_some() {
