@@ -14,6 +14,9 @@ pub struct RegistryError {
 }
 
 impl RegistryError {
+    /// The reason of an error after which the same request continues its work.
+    pub const STILL_PARSING: &str = "the versions of the subject are still being parsed";
+
     pub fn new(code: u32, message: impl fmt::Display) -> Self {
         let message = message.to_string();
         Self {

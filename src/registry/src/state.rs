@@ -21,8 +21,8 @@ pub(crate) type Place = (Arc<str>, i32);
 pub(crate) struct Stored {
     pub definition: Definition,
     pub guid: Uuid,
-    /// Known once the schema has been parsed.
-    pub fingerprints: OnceLock<crate::schema::Fingerprints>,
+    /// Known once the schema has been parsed. `None` if it is invalid.
+    pub fingerprints: OnceLock<Option<crate::schema::Fingerprints>>,
     pub outline: OnceLock<Option<Uuid>>,
 }
 
@@ -331,15 +331,27 @@ impl Registry {
 
     /// An id that still has a version comes first. Another registry may have given a deleted id to
     /// another schema.
-    pub(crate) fn id_of(&self, guid: Uuid) -> Option<i32> {
+    pub(crate) fn ids_of(&self, guid: Uuid) -> Vec<i32> {
         let ids = self.guids.range((guid, i32::MIN)..=(guid, i32::MAX));
         let is_own = |id: &i32| {
             let mut versions = self.with_id(*id).peekable();
             versions.peek().is_none() || versions.any(|version| version.schema.guid == guid)
         };
-        ids.map(|(_, id)| *id)
-            .filter(is_own)
-            .min_by_key(|id| self.with_id(*id).next().is_none())
+        let mut ids: Vec<_> = ids.map(|(_, id)| *id).filter(is_own).collect();
+        ids.sort_by_key(|id| self.with_id(*id).next().is_none());
+        ids
+    }
+
+    pub(crate) fn id_of(&self, guid: Uuid) -> Option<i32> {
+        self.ids_of(guid).first().copied()
+    }
+
+    /// A version of the subject that has the id.
+    pub(crate) fn with_id_in(&self, id: i32, subject: &str) -> Option<&Version> {
+        let subject: Arc<str> = subject.into();
+        let range = (id, (subject.clone(), i32::MIN))..=(id, (subject, i32::MAX));
+        let (_, place) = self.uses.range(range).next()?;
+        self.versions.get(place)
     }
 
     /// The GUID of the schema that had an id before its permanent deletion.

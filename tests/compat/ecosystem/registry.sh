@@ -22,10 +22,10 @@ install_registry_client() {
     }
 }
 
-# Apicurio Registry keeps its schemas in topics.
+# start_registry PORT [VARIABLE=VALUE]… By default, Apicurio Registry keeps its schemas in topics.
 start_registry() {
     launch registry env APICURIO_STORAGE_KIND=kafkasql APICURIO_KAFKASQL_BOOTSTRAP_SERVERS="$BOOTSTRAP" QUARKUS_HTTP_HOST=127.0.0.1 QUARKUS_HTTP_PORT="$1" \
-        QUARKUS_MANAGEMENT_HOST=127.0.0.1 QUARKUS_MANAGEMENT_PORT=0 \
+        QUARKUS_MANAGEMENT_HOST=127.0.0.1 QUARKUS_MANAGEMENT_PORT=0 "${@:2}" \
         "$(newest_java)" -Xmx768m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -jar "$(find "$CACHE/apicurio" -name quarkus-run.jar)"
     wait_for curl -sf "http://127.0.0.1:$1/apis/ccompat/v7/subjects"
 }

@@ -1,4 +1,4 @@
-"""Confluent's serializers write all three formats, with references. A client without a cache and the console consumer read them."""
+"""Confluent's serializers write all three formats, with references. The console consumer reads them, and the console producer writes them again."""
 
 import importlib
 import json
@@ -11,7 +11,7 @@ from decimal import Decimal, getcontext
 from pathlib import Path
 
 import grpc_tools
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
@@ -33,7 +33,7 @@ def client():
     return SchemaRegistryClient({"url": os.environ["SCHEMA_REGISTRY_URL"]})
 
 
-def round_trip(topic, serializer, deserializer, value, shown):
+def round_trip(topic, serializer, deserializer, value, shown, message=None):
     context = SerializationContext(topic, MessageField.VALUE, [])
     encoded = serializer(value, context)
     assert deserializer(encoded, context) == value, topic
@@ -43,6 +43,13 @@ def round_trip(topic, serializer, deserializer, value, shown):
     options = f"--topic {topic} --from-beginning --max-messages 1 --timeout-ms 30000 --value-deserializer registry".split()
     printed = subprocess.run([os.environ["STRANDLINE"], "kafka-console-consumer", *options], check=True, stdout=subprocess.PIPE).stdout
     assert json.loads(printed) == shown, (topic, printed)
+    settings = [f"value.schema.subject={topic}-value", *([f"value.schema.message={message}"] if message else [])]
+    options = ["--topic", f"{topic}-again", *(word for one in settings for word in ("--reader-property", one))]
+    subprocess.run([os.environ["STRANDLINE"], "kafka-console-producer", *options], check=True, input=printed)
+    consumer = Consumer({"bootstrap.servers": os.environ["BOOTSTRAP_SERVERS"], "group.id": "again"})
+    consumer.assign([TopicPartition(f"{topic}-again", 0, 0)])
+    assert deserializer(consumer.poll(30).value(), SerializationContext(topic, MessageField.VALUE)) == value, topic
+    consumer.close()
 
 
 def avro():
@@ -94,9 +101,10 @@ def protobuf(directory):
     value = order(stock={"tea": 2}, buyer={"name": "Müller"}, at={"seconds": 1}, lines=[{"sku": "s"}])
     shown = {"stock": {"tea": 2}, "buyer": {"name": "Müller"}, "at": "1970-01-01T00:00:01Z", "lines": [{"sku": "s"}]}
     for settings in ({}, {"auto.register.schemas": False}):
-        round_trip("proto", ProtobufSerializer(order, client(), settings), ProtobufDeserializer(order, {}, client()), value, shown)
+        round_trip("proto", ProtobufSerializer(order, client(), settings), ProtobufDeserializer(order, {}, client()), value, shown, "Order")
     line = order.Line(sku="nested")
-    round_trip("line", ProtobufSerializer(order.Line, client()), ProtobufDeserializer(order.Line, {}, client()), line, {"sku": "nested"})
+    serializers = ProtobufSerializer(order.Line, client()), ProtobufDeserializer(order.Line, {}, client())
+    round_trip("line", *serializers, line, {"sku": "nested"}, "Order.Line")
     assert client().get_versions("proto-value") == [1]
 
 

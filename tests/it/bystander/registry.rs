@@ -87,7 +87,8 @@ async fn changes_that_wait_for_replicas_hold_up_no_producer_with_a_known_schema(
     let leader = cluster.wait_until_in_sync(TOPIC).await;
     let strict = "--alter --topic _schemas --add-config min.insync.replicas=3";
     assert!(run_tool(&cluster.address(leader), "kafka-configs", strict).await);
-    cluster.stop(leader % 3 + 1).await;
+    let follower = leader % 3 + 1;
+    cluster.stop(follower).await;
     let registry = Registry::at(cluster.registry_address(leader));
     let waiting: Vec<_> = (1..=6)
         .map(|number| {
@@ -103,4 +104,7 @@ async fn changes_that_wait_for_replicas_hold_up_no_producer_with_a_known_schema(
     for change in waiting {
         assert_eq!(change.await.unwrap().0, 503);
     }
+    // Only a record that was appended before the follower had left the ISR can have used an id.
+    cluster.resume(follower).await;
+    assert!(registry.register("later", &numbered(7)).await <= known + 2);
 }

@@ -86,6 +86,50 @@ async fn a_mirror_is_served_at_once_and_written_after_its_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_ids_of_another_registry_stay_taken_when_its_topic_is_deleted() {
+    let cluster = strandline_tests::TestCluster::start(1, &[LISTENER]).await;
+    let mut client = cluster.client(1).await;
+    client
+        .create_topic(TOPIC, 1, &[("cleanup.policy", "compact")])
+        .await
+        .unwrap();
+    let records = [foreign("a", 7, &numbered(1))];
+    client
+        .produce(TOPIC, 0, Compression::None, &records)
+        .await
+        .unwrap();
+    let registry = Registry::at(cluster.registry_address(1));
+    registry.expect_schema(7, &numbered(1)).await;
+    eventually("the ids are reserved", || async {
+        let claim = cluster.quorum(1).image().registry_claim();
+        (claim.last_reserved_id > 0).then_some(())
+    })
+    .await;
+    delete_topic(&cluster.address(1), TOPIC).await;
+    assert!(registry.register("a", &numbered(2)).await > 100_007);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_adopted_topic_is_copied_to_the_bucket() {
+    let broker = TestBroker::start_tiered(&[LISTENER]).await;
+    let small = [
+        ("cleanup.policy", "compact"),
+        ("internal.segment.bytes", "1024"),
+    ];
+    let mut client = broker.client().await;
+    client.create_topic(TOPIC, 1, &small).await.unwrap();
+    for id in 1..20 {
+        write(
+            &broker,
+            foreign(&format!("s{id}"), id, &numbered(id as usize)),
+        )
+        .await;
+    }
+    post(&broker, "/registry/adopt").await;
+    crate::recovery::wait_for_offset(&broker, TOPIC, LATEST_TIERED, 10).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_is_adopted_only_when_that_is_safe_and_can_be_released() {
     let broker = with_foreign_topic(
         &[LISTENER, ("group.initial.rebalance.delay.ms", "0")],

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use strandline_broker::restore::PointChoice;
 
 use super::*;
-use crate::recovery::{ON_REQUEST, lose, post, take_point};
+use crate::recovery::{ON_REQUEST, lose, post, request, take_point};
 use crate::server::restore::{run, serve};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,6 +36,26 @@ async fn two_restores_of_one_point_share_no_id_with_each_other_or_with_the_lost_
         .unwrap();
         serve(&mut broker, TOPIC).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_restore_serves_its_schemas_and_gives_out_no_id() {
+    let mut broker = TestBroker::start_tiered(&[LISTENER, ON_REQUEST]).await;
+    let saved = Registry::of(&broker).register("s", &numbered(0)).await;
+    take_point(&broker.http_address()).await;
+    lose(&mut broker).await;
+    run(&broker.settings(), |options| options.is_read_only = true)
+        .await
+        .unwrap();
+    serve(&mut broker, TOPIC).await;
+    let registry = Registry::of(&broker);
+    assert_eq!(registry.register("s", &numbered(0)).await, saved);
+    let line = "POST /subjects/s/versions";
+    registry
+        .rejects(line, &numbered(1), 422, "--read-only")
+        .await;
+    let (_, status) = request(&broker.http_address(), "GET /registry/status", "").await;
+    assert_eq!(status["state"], "restored");
 }
 
 #[tokio::test(flavor = "multi_thread")]

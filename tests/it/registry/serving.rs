@@ -151,7 +151,7 @@ async fn a_full_registry_rejects_new_schemas_and_serves_the_others() {
     registry.get("DELETE /subjects/a").await;
     registry.get("DELETE /subjects/a?permanent=true").await;
     let id_of_b = registry.register("b", &large("b")).await;
-    assert!(id_of_b > id);
+    assert_eq!(id_of_b, id + 1, "a rejected schema uses no id");
 
     let line = "POST /subjects/c/versions";
     registry.rejects(line, &large("c"), 422, "is full").await;
@@ -161,6 +161,42 @@ async fn a_full_registry_rejects_new_schemas_and_serves_the_others() {
     })
     .await;
     assert!(registry.register("c", &large("c")).await > id_of_b);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unclean_election_loses_schemas_but_gives_out_none_of_their_ids_again() {
+    let mut cluster = TestCluster::start_apart(3, &[LISTENER]).await;
+    let first = Registry::at(cluster.registry_address(cluster.any()));
+    let kept = first.register("s", &numbered(0)).await;
+    let leader = cluster.wait_until_in_sync(TOPIC).await;
+    let lax = "--alter --topic _schemas --add-config min.insync.replicas=1,unclean.leader.election.enable=true";
+    assert!(run_tool(&cluster.address(leader), "kafka-configs", lax).await);
+    let stale = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    cluster.stop_all_but(leader, TOPIC).await;
+    let lost = Registry::at(cluster.registry_address(leader))
+        .register("s", &numbered(1))
+        .await;
+    cluster.stop(leader).await;
+    cluster.resume(stale).await;
+    let registry = Registry::at(cluster.registry_address(stale));
+    registry.expect_schema(kept, &numbered(0)).await;
+    assert_eq!(registry.get("GET /subjects/s/versions").await, json!([1]));
+    assert!(registry.register("s", &numbered(2)).await > lost);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_level_5_a_registration_names_the_upgrade() {
+    let broker = TestBroker::start(&[LISTENER]).await;
+    let registry = Registry::of(&broker);
+    let downgrade = "downgrade --feature strandline.version=4";
+    assert!(run_tool(&broker.address(), "kafka-features", downgrade).await);
+    let line = "POST /subjects/s/versions";
+    registry
+        .rejects(line, &numbered(1), 422, "kafka-features upgrade")
+        .await;
+    let upgrade = "upgrade --feature strandline.version=5";
+    assert!(run_tool(&broker.address(), "kafka-features", upgrade).await);
+    assert_eq!(registry.register("s", &numbered(1)).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

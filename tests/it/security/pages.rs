@@ -16,7 +16,16 @@ pub(super) async fn page(
     login: &str,
     path: &str,
 ) -> io::Result<(u16, String)> {
-    let stream = TcpStream::connect(broker.http_address()).await?;
+    page_at(&broker.http_address(), security, login, path).await
+}
+
+pub(super) async fn page_at(
+    address: &str,
+    security: &ClientSecurity,
+    login: &str,
+    path: &str,
+) -> io::Result<(u16, String)> {
+    let stream = TcpStream::connect(address).await?;
     let mut stream = security.secure(stream, "127.0.0.1").await?;
     let login = if login.is_empty() {
         String::new()

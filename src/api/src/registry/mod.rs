@@ -17,13 +17,14 @@ mod routing;
 mod serving;
 mod writing;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use strandline_metadata::config::keys;
 use strandline_node::Node;
-use strandline_node::limits::fair_slots::FairSlots;
+use strandline_node::limits::fair_slots::{FairSlots, KeyedSlots};
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
 use strandline_node::security::peer::Peer;
 use strandline_registry::{RegistryError, Response};
@@ -119,6 +120,8 @@ pub struct SchemaRegistry {
     heavy_requests: FairSlots,
     changing_requests: FairSlots,
     checks: FairSlots,
+    /// Each new version of a subject would make all checks for that subject begin again.
+    subjects: KeyedSlots<Arc<str>>,
     /// One change at a time, and the users take turns.
     writers: FairSlots,
     ids: strandline_types::sync::Mutex<Option<ReservedIds>>,
@@ -135,6 +138,7 @@ impl Default for SchemaRegistry {
             heavy_requests: FairSlots::new(4 * CHECKS, 2),
             changing_requests: FairSlots::new(4 * CHECKS, 2),
             checks: FairSlots::new(CHECKS, 1),
+            subjects: KeyedSlots::new(1),
             writers: FairSlots::new(1, 1),
             ids: strandline_types::sync::Mutex::default(),
             bytes: AtomicUsize::new(0),

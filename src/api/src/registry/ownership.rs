@@ -5,12 +5,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use kafka_protocol::messages::ListGroupsRequest;
 use serde_json::{Value, json};
-use strandline_metadata::controller::Refusal;
+use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation, Refusal};
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION};
 use strandline_metadata::registry::{RegistryCommand, SCHEMAS_TOPIC};
-use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
+use strandline_metadata::{ClusterImage, CommandExtension, ConfigResource, ControllerCommand};
 use strandline_node::security::peer::Peer;
 use strandline_quorum::SubmitError;
-use strandline_registry::{RegistryError, Response};
+use strandline_registry::{Registry, RegistryError, Response};
 use strandline_wire::ErrorCode;
 use tokio::time::Instant;
 
@@ -85,6 +86,20 @@ pub(super) async fn submit(call: &Call, command: RegistryCommand) -> Result<(), 
         .map(drop)
 }
 
+/// Clients have cached the ids of a topic that another registry or a link writes, and that topic can
+/// be deleted. New ids must then stay above them. The next call repeats a reservation that has failed.
+pub(super) async fn reserve_foreign_ids(call: &Call, highest_id: i32) {
+    let claim = call.image().registry_claim();
+    let before = claim.last_reserved_id;
+    let may_reserve = call.image().feature_level(STRANDLINE_VERSION) >= LEVEL_5;
+    if may_reserve && highest_id > before && Registry::check_foreign_id(highest_id).is_ok() {
+        let last = claim.beyond(highest_id);
+        if let Err(error) = submit(call, RegistryCommand::Reserve { before, last }).await {
+            tracing::debug!(%error, "the ids of another schema registry are not reserved yet");
+        }
+    }
+}
+
 fn failure(error: SubmitError) -> Outcome {
     match error {
         SubmitError::Refused(Refusal::InvalidRequest(reason)) => {
@@ -114,7 +129,12 @@ pub(super) async fn status(call: &Call) -> Result<Response, Outcome> {
     let counting = tokio::task::spawn_blocking(move || (registry.summary(), slot).0);
     let mut status = counting.await.map_err(Outcome::not_served)?;
     let node = &call.services.node;
-    status.insert("state".into(), json!(Owner::of(&call.image()).name()));
+    let image = call.image();
+    let state = match Owner::of(&image) {
+        _ if image.recovery().is_read_only() => "restored",
+        owner => owner.name(),
+    };
+    status.insert("state".into(), json!(state));
     status.insert("leader".into(), json!(leadership.map(|_| node.id())));
     status.insert("max_bytes".into(), json!(max_bytes(node)));
     Ok(Value::from(status).into())
@@ -135,14 +155,37 @@ pub(super) async fn adopt(
     };
     if Owner::of(&call.image()) != Owner::Strandline {
         let highest_id = snapshot(call, Some(&leadership)).await?.highest_id();
-        strandline_registry::Registry::check_foreign_id(highest_id)?;
+        Registry::check_foreign_id(highest_id)?;
         check_other_registries(handler, peer).await?;
         let topic = leadership.partition.id().topic_id;
         submit(call, RegistryCommand::Adopt { topic, highest_id })
             .await
             .map_err(failure)?;
     }
+    apply_own_settings(call).await?;
     status(call).await
+}
+
+/// Without them, the bucket has no copy of the schemas for a salvage.
+async fn apply_own_settings(call: &Call) -> Result<(), Outcome> {
+    let settings = call.services.topics.schemas_topic().configs.into_iter();
+    let changes = settings.map(|(key, value)| ConfigChange {
+        key,
+        operation: ConfigOperation::Set,
+        value: Some(value),
+    });
+    let command = Command::AlterConfigs {
+        resource: ConfigResource::Topic(SCHEMAS_TOPIC.to_owned()),
+        changes: changes.collect(),
+    };
+    match call.services.node.quorum.submit(command).await {
+        Ok(_) => Ok(()),
+        Err(SubmitError::Refused(reason)) => Err(RegistryError::not_permitted(format!(
+            "The topic {SCHEMAS_TOPIC} is adopted, but did not get the registry's settings. Correct the cause, and repeat the adoption: {reason}"
+        ))
+        .into()),
+        Err(error) => Err(Outcome::not_served(error)),
+    }
 }
 
 pub(super) async fn release(call: &Call) -> Result<Response, Outcome> {

@@ -12,6 +12,7 @@ use strandline_wire::batch::{Records, split_batches};
 use strandline_wire::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
+use super::ownership::reserve_foreign_ids;
 use super::{MEMORY, Outcome, max_bytes};
 use crate::fetch::reader_id;
 use crate::look_up::{find_led, topic_key};
@@ -147,7 +148,16 @@ async fn apply_from(
         remote_reader: reader_id(SCHEMAS_TOPIC),
     };
     let read = read_now(call, &leadership.partition, request).await;
-    let read = read.map_err(|reason| unreadable(&reason))?;
+    let is_remote = offsets.start < leadership.partition.view().local_log_start_offset;
+    let read = read.map_err(|reason| {
+        if is_remote {
+            unreadable(
+                &"its oldest records are only in the object store, which has not returned them",
+            )
+        } else {
+            unreadable(&reason)
+        }
+    })?;
     let spans = read.batches.batches.clone();
     let end = read.batches.offsets.end.min(offsets.end);
     let piece = read.into_records();
@@ -208,7 +218,11 @@ pub async fn follow_schemas(handler: RequestHandler) {
             continue;
         }
         let failure = match catch_up(&call, &leadership).await {
-            Ok(_) | Err(Outcome::NeedsChange) => None,
+            Ok(registry) => {
+                reserve_foreign_ids(&call, registry.highest_id()).await;
+                None
+            }
+            Err(Outcome::NeedsChange) => None,
             Err(
                 Outcome::Response(_, reason)
                 | Outcome::NotServed(reason)

@@ -74,6 +74,10 @@ async fn serve_api(
 ) -> Result<Response, Outcome> {
     let request = Arc::new(request);
     let user = user_of(peer);
+    let _turn = match request.extended_subject().filter(|_| change_name.is_some()) {
+        Some(subject) => call.services.registry().subjects.take(subject).await,
+        None => None,
+    };
     loop {
         let leadership = Leadership::find(call)?;
         // A schema's id never changes, so even a replaced leader may return the schema.
@@ -94,11 +98,21 @@ async fn serve_api(
             }
             decided => decided,
         };
+        let still_parsing = RegistryError::unavailable(RegistryError::STILL_PARSING);
+        if decided.as_ref().is_err_and(|error| *error == still_parsing) {
+            return Err(Outcome::not_served(RegistryError::STILL_PARSING));
+        }
         let change = match decided? {
             Decision::Respond(response) => return Ok(response),
             Decision::Change(change) => Arc::new(change),
         };
         let name = change_name.ok_or(Outcome::NeedsChange)?;
+        // Such a restore has no number of its own, and so no ids of its own.
+        if call.image().recovery().is_read_only() {
+            let reason =
+                "The registry is read-only, because this cluster was restored with --read-only.";
+            return Err(RegistryError::not_permitted(reason).into());
+        }
         let Some(leadership) = leadership else {
             // A request that changes nothing creates no topic.
             let limit = max_bytes(&call.services.node);

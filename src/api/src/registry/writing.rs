@@ -57,7 +57,7 @@ pub(super) async fn commit(
         match finishing.await.map_err(Outcome::not_served)?? {
             Finished::Records(records, response) => break (records, response),
             Finished::NeedsId => {
-                new_id = Some(take_id(call, leadership, registry.highest_id()).await?);
+                new_id = Some(next_id(call, leadership, registry.highest_id()).await?);
             }
             Finished::Outdated => return Ok(None),
             Finished::Full(error) => {
@@ -80,8 +80,13 @@ pub(super) async fn commit(
             .await
             .map_err(Outcome::not_served)?;
     }
+    let batches = admit(call, leadership, records).await?;
+    // An id is spent even if its append fails, but not by a request that is rejected before.
+    if let Some((ids, id)) = service.ids.lock().as_mut().zip(new_id) {
+        ids.unused.start = id + 1;
+    }
     audit();
-    append(call, leadership, records).await?;
+    append(leadership, batches).await?;
     Ok(Some(response))
 }
 
@@ -102,8 +107,8 @@ async fn wait_for_earlier_appends(leadership: &Leadership) -> Result<(), Outcome
     Ok(())
 }
 
-/// An id is spent even if its append fails.
-async fn take_id(call: &Call, leadership: &Leadership, highest_id: i32) -> Result<i32, Outcome> {
+/// Returns the same id until an append spends it.
+async fn next_id(call: &Call, leadership: &Leadership, highest_id: i32) -> Result<i32, Outcome> {
     let reserved = &call.services.registry().ids;
     let image = call.image();
     let before = image.registry_claim().last_reserved_id;
@@ -113,10 +118,11 @@ async fn take_id(call: &Call, leadership: &Leadership, highest_id: i32) -> Resul
     let kept = kept
         .map(|ids| ids.unused)
         .filter(|unused| unused.start > highest_id && !unused.is_empty());
-    let mut unused = kept
+    let unused = kept
         .clone()
         .unwrap_or_else(|| image.next_schema_ids(highest_id));
     let id = unused
+        .clone()
         .next()
         .ok_or_else(|| RegistryError::not_permitted("No schema id is left."))?;
     if kept.is_none() {
@@ -130,7 +136,11 @@ async fn take_id(call: &Call, leadership: &Leadership, highest_id: i32) -> Resul
     Ok(id)
 }
 
-async fn append(call: &Call, leadership: &Leadership, records: Vec<Record>) -> Result<(), Outcome> {
+async fn admit(
+    call: &Call,
+    leadership: &Leadership,
+    records: Vec<Record>,
+) -> Result<Vec<ValidatedBatch>, Outcome> {
     let partition = &leadership.partition;
     let batches = batches_of(records);
     let sizes = || batches.iter().map(|batch| batch.bytes.len());
@@ -144,7 +154,12 @@ async fn append(call: &Call, leadership: &Leadership, records: Vec<Record>) -> R
     }
     let admitted = check_capacity(call, partition, -1, sizes().sum::<usize>() as u64).await;
     admitted.map_err(|(_, reason)| Outcome::not_served(format!("{SCHEMAS_TOPIC}: {reason}")))?;
-    let reply = partition
+    Ok(batches)
+}
+
+async fn append(leadership: &Leadership, batches: Vec<ValidatedBatch>) -> Result<(), Outcome> {
+    let reply = leadership
+        .partition
         .append_in_epoch(leadership.epoch, batches, Acks::All)
         .await;
     let unknown =

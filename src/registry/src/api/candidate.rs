@@ -105,26 +105,42 @@ impl Candidate {
     pub fn find<'a>(
         &self,
         registry: &Registry,
-        mut versions: impl DoubleEndedIterator<Item = &'a Version>,
-    ) -> Option<&'a Version> {
-        let [has_metadata, has_rules] = self.has_own;
-        versions.rfind(|version| {
+        versions: impl DoubleEndedIterator<Item = &'a Version>,
+    ) -> Result<Option<&'a Version>> {
+        self.first_match(registry, versions.rev(), self.has_own)
+    }
+
+    /// The first of `versions` whose id could name this schema.
+    pub fn first_equal<'a>(
+        &self,
+        registry: &Registry,
+        versions: impl IntoIterator<Item = &'a Version>,
+    ) -> Result<Option<&'a Version>> {
+        self.first_match(registry, versions, [true; 2])
+    }
+
+    fn first_match<'a>(
+        &self,
+        registry: &Registry,
+        versions: impl IntoIterator<Item = &'a Version>,
+        [compares_metadata, compares_rules]: [bool; 2],
+    ) -> Result<Option<&'a Version>> {
+        let budget = &mut Budget::default();
+        for version in versions {
             let other = &version.schema.definition;
-            (!has_metadata || other.metadata == self.definition.metadata)
-                && (!has_rules || other.rule_set == self.definition.rule_set)
-                && self.has_meaning_of(version, registry)
-        })
+            if budget.is_exhausted() {
+                return Err(RegistryError::unavailable(RegistryError::STILL_PARSING));
+            } else if (!compares_metadata || other.metadata == self.definition.metadata)
+                && (!compares_rules || other.rule_set == self.definition.rule_set)
+                && self.has_meaning_of(version, registry, budget)
+            {
+                return Ok(Some(version));
+            }
+        }
+        Ok(None)
     }
 
-    /// Whether the id of `version` could name this schema.
-    pub fn equals(&self, version: &Version, registry: &Registry) -> bool {
-        let other = &version.schema.definition;
-        other.metadata == self.definition.metadata
-            && other.rule_set == self.definition.rule_set
-            && self.has_meaning_of(version, registry)
-    }
-
-    fn has_meaning_of(&self, version: &Version, registry: &Registry) -> bool {
+    fn has_meaning_of(&self, version: &Version, registry: &Registry, budget: &mut Budget) -> bool {
         let (own, other) = (&self.definition, &version.schema.definition);
         let sorted = |definition: &Definition| {
             let mut references = definition.references.clone();
@@ -137,9 +153,12 @@ impl Candidate {
         };
         // Of two references with one name the first counts, so their order can matter.
         let is_verbatim = || own.text == other.text && own.references == other.references;
-        let is_equivalent = || {
+        let mut is_equivalent = || {
             version.schema.outline() == self.outline
-                && version.schema.fingerprints(registry).is_some_and(matches)
+                && version
+                    .schema
+                    .fingerprints(registry, budget)
+                    .is_some_and(matches)
         };
         own.schema_type == other.schema_type
             && own.references.len() == other.references.len()

@@ -143,6 +143,16 @@ impl Setting {
         }
     }
 
+    /// An operator must be able to stop the changes of a full registry. A leader still loads a state of
+    /// twice the limit.
+    pub fn limit(&self, registry: &Registry, max_bytes: usize) -> usize {
+        match self.scope.as_deref() {
+            None => usize::MAX,
+            Some(subject) if registry.versions(subject).next().is_none() => max_bytes,
+            Some(_) => max_bytes.saturating_add(max_bytes / 2),
+        }
+    }
+
     pub fn finish(&self, registry: &Registry) -> Result<(Vec<Record>, Value)> {
         let subject = self.scope.as_deref();
         let is_config = matches!(

@@ -7,12 +7,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::configuration::{config_record, require_writable};
+use super::identity::is_same;
 use super::{MAX_TREE_BYTES, Request, Result, route};
-use crate::definition::{Definition, Fields, Opaque, PROTOBUF};
+use crate::definition::{Fields, Opaque};
 use crate::error::RegistryError;
-use crate::json_text::{check_tree, without_white_space};
-use crate::record::{Record, Scope};
-use crate::state::{Registry, Stored, Version};
+use crate::json_text::check_tree;
+use crate::record::{Key, Record, Scope};
+use crate::state::{Registry, Version};
 
 /// A request has many versions.
 const MAX_BODY_TREE_BYTES: usize = 32 * MAX_TREE_BYTES;
@@ -23,7 +24,8 @@ struct Body {
     /// As `GET /subjects/…/versions/…` returns them.
     #[serde(default)]
     versions: Vec<Fields>,
-    /// Each subject, or null for the registry, with the response of `GET /config`.
+    /// Each subject, or null for the registry, with the response of `GET /config`. An empty object
+    /// removes the settings.
     #[serde(default)]
     configs: Vec<(Option<String>, Fields)>,
 }
@@ -140,32 +142,20 @@ impl Import {
             }
         }
         let versions = records.len();
+        let mut configs = 0;
         for (scope, fields) in &self.configs {
-            if registry.own_config(scope.as_deref()) != *fields {
-                require_writable(registry, scope.as_deref())?;
+            if registry.own_config(scope.as_deref()) == *fields {
+                continue;
+            }
+            require_writable(registry, scope.as_deref())?;
+            configs += 1;
+            if fields.is_empty() {
+                records.extend(registry.tombstones(&Key::Config(scope.clone())));
+            } else {
                 records.push(config_record(scope, fields.clone()));
             }
         }
-        let configs = records.len() - versions;
         let counts = json!({"versions": versions, "configs": configs, "bytes": bytes});
         Ok((records, counts))
     }
-}
-
-fn is_same(one: &Stored, other: &Stored, registry: &Registry) -> bool {
-    let compact = |definition: &Definition| Definition {
-        text: match definition.schema_type.as_str() {
-            PROTOBUF => definition.text.trim().to_owned(),
-            _ => without_white_space(&definition.text),
-        },
-        ..definition.clone()
-    };
-    // Another registry may have sorted the keys, or printed the text again.
-    let meaning = |stored: &Stored| {
-        let content = stored.fingerprints(registry)?.plain;
-        Some(stored.definition.hash_with(content.as_bytes()))
-    };
-    let is_equivalent = || meaning(one).is_some_and(|one| meaning(other) == Some(one));
-    compact(&one.definition) == compact(&other.definition)
-        || strandline_decode::on_large_stack(is_equivalent).unwrap_or(false)
 }

@@ -6,18 +6,21 @@
 //! | `route` | the operation that a method and a path name |
 //! | `access` | the ACLs of subjects and ids |
 //! | `reads`, `candidate` | responses without a change; a request's schema, its lookup and its check |
+//! | `identity` | whether the versions of one id have one schema |
 //! | `registration`, `deletion`, `configuration`, `import` | the changes |
 
 mod access;
 mod candidate;
 mod configuration;
 mod deletion;
+mod identity;
 mod import;
 mod reads;
 mod registration;
 mod route;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 use strandline_types::acl::AclOperation;
@@ -151,7 +154,8 @@ impl Change {
         let registration = match &self.0 {
             Kind::Registration(registration) => registration,
             Kind::Import(import) => return max_bytes.saturating_sub(import.earlier_bytes),
-            Kind::Deletion(_) | Kind::Setting(_) => return max_bytes,
+            Kind::Setting(setting) => return setting.limit(registry, max_bytes),
+            Kind::Deletion(_) => return max_bytes,
         };
         let own: usize = registry
             .versions(&registration.subject)
@@ -208,6 +212,14 @@ impl Request {
     /// Whether [`Request::decide`] parses schemas or walks over many, and so blocks its thread.
     pub fn is_heavy(&self) -> bool {
         !self.route.is_light() || self.parameter("format").is_some()
+    }
+
+    /// The subject to which the request would add a version.
+    pub fn extended_subject(&self) -> Option<Arc<str>> {
+        match &self.route {
+            Route::Register(subject) => Some(subject.clone()),
+            _ => None,
+        }
     }
 
     /// Whether a successful response stays true, whatever changes later.

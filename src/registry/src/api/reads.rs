@@ -12,6 +12,8 @@ use crate::schema::{Budget, Origin, Parsed};
 use crate::state::{Registry, Version};
 
 const MAX_LIST_BYTES: usize = 16 << 20;
+/// In the status.
+const MAX_AMBIGUOUS_IDS: usize = 100;
 
 pub(super) fn respond(request: &Request, read: &Read, context: Context) -> Result<Response> {
     let registry = context.registry;
@@ -140,7 +142,7 @@ pub(super) fn respond(request: &Request, read: &Read, context: Context) -> Resul
             let mut fields = request.fields()?;
             find_version(registry, subject, VersionId::Latest, is_listed)?;
             let candidate = Candidate::of(request, &mut fields, subject, Origin::Stored, context)?;
-            let found = candidate.find(registry, registry.versions(subject).filter(is_listed));
+            let found = candidate.find(registry, registry.versions(subject).filter(is_listed))?;
             let version = found.ok_or_else(RegistryError::no_schema)?;
             schema(request, version, version.fields(), Part::Whole, registry)
         }
@@ -190,6 +192,13 @@ impl Registry {
             ("versions", json!(all().count())),
             ("highest_id", json!(self.highest_id())),
             ("bytes", json!(self.bytes())),
+            (
+                "ambiguous_ids",
+                self.ambiguous_ids()
+                    .into_iter()
+                    .take(MAX_AMBIGUOUS_IDS)
+                    .collect(),
+            ),
             ("skipped_records", json!(self.skipped_records())),
         ];
         counts
@@ -206,11 +215,16 @@ fn find_id<'a>(request: &Request, id: SchemaId, context: Context<'a>) -> Result<
         request.parameter("subject").unwrap_or_default(),
     );
     let is_of_other_context = subject.starts_with(":.") && !subject.starts_with(":.:");
-    let number = match id {
-        SchemaId::Number(number) => (!is_of_other_context).then_some(number),
-        SchemaId::Guid(guid) => registry.id_of(guid),
+    // Another registry may have given the id to two schemas.
+    let found = match id {
+        SchemaId::Number(_) if is_of_other_context => None,
+        SchemaId::Number(number) => registry
+            .with_id_in(number, subject.strip_prefix(":.:").unwrap_or(subject))
+            .or_else(|| registry.with_id(number).next()),
+        SchemaId::Guid(guid) => registry
+            .id_of(guid)
+            .and_then(|number| registry.with_id(number).find(|v| v.schema.guid == guid)),
     };
-    let found = number.and_then(|number| registry.with_id(number).next());
     let version = found.ok_or_else(RegistryError::no_schema)?;
     if !context.reaches(registry.with_id(version.id)) {
         let reason = "This schema needs the ACL Describe on the topic of a subject that has it or refers to it.";

@@ -59,8 +59,8 @@ pub(super) fn decide(request: &Request, subject: &Arc<str>, context: Context) ->
     let is_named = |v: &&Version| {
         given_id.is_none_or(|id| id == v.id) && given_number.is_none_or(|n| n == v.number)
     };
-    if let Some(existing) = lenient.find(registry, registry.live_versions(subject).filter(is_named))
-    {
+    let named = registry.live_versions(subject).filter(is_named);
+    if let Some(existing) = lenient.find(registry, named)? {
         return Ok(Decision::Respond(Value::from(existing.fields()).into()));
     }
     require_writable(registry, Some(subject))?;
@@ -91,11 +91,8 @@ pub(super) fn decide(request: &Request, subject: &Arc<str>, context: Context) ->
         let others = verbatim
             .into_iter()
             .flat_map(|id| registry.with_id(id).take(1));
-        let same = registry
-            .versions(subject)
-            .rev()
-            .chain(others)
-            .find(|v| candidate.equals(v, registry));
+        let same =
+            candidate.first_equal(registry, registry.versions(subject).rev().chain(others))?;
         let id = same.map(|version| version.id);
         (candidate, id)
     };
@@ -138,7 +135,7 @@ fn check_import(
 ) -> Result<()> {
     Registry::check_foreign_id(id)?;
     let is_own = match registry.with_id(id).next() {
-        Some(other) => candidate.equals(other, registry),
+        Some(other) => candidate.first_equal(registry, [other])?.is_some(),
         None => registry.deleted_id(id).is_none_or(|guid| {
             guid == candidate.guid() || guid == candidate.definition.verbatim_hash()
         }),
@@ -163,7 +160,9 @@ impl Registration {
         if self.premises(&self.checked) != self.premises(registry) {
             return Finished::Outdated;
         }
-        let Some(id) = self.id.or(registry.id_of(self.schema.guid)).or(new_id) else {
+        let known = self.id.into_iter().chain(registry.ids_of(self.schema.guid));
+        let mut known = known.filter(|id| !registry.is_ambiguous(*id));
+        let Some(id) = self.imported_id.or_else(|| known.next()).or(new_id) else {
             return Finished::NeedsId;
         };
         // All versions of an id have one text.

@@ -51,6 +51,12 @@ impl Budget {
         Ok(())
     }
 
+    /// Charges the work that another budget has paid for. This budget may be exhausted afterwards.
+    pub(super) fn charge(&mut self, other: &Self) {
+        let steps = self.spend(STEPS - other.steps);
+        self.is_exhausted |= steps.and(self.read(TEXT_BYTES - other.text_bytes)).is_err();
+    }
+
     /// Precedes a recursive call, which [`Budget::ascend`] follows.
     pub(super) fn descend(&mut self) -> Result<(), Invalid> {
         let deeper = Some(self.depth + 1).filter(|depth| *depth <= MAX_DEPTH);

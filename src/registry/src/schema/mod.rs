@@ -154,14 +154,20 @@ impl Stored {
         *self.outline.get_or_init(|| outline(&self.definition))
     }
 
-    /// `None` if the schema does not parse. Parses only once, so this needs no shared budget.
-    pub fn fingerprints(&self, registry: &Registry) -> Option<Fingerprints> {
+    /// `None` if the schema does not parse. `shared` pays afterwards, and the result is kept, so a
+    /// request that has exhausted its budget gets further when it is repeated.
+    pub fn fingerprints(&self, registry: &Registry, shared: &mut Budget) -> Option<Fingerprints> {
         if let Some(known) = self.fingerprints.get() {
-            return Some(*known);
+            return *known;
         }
-        let budget = &mut Budget::default();
-        let parsed = Parsed::of(&self.definition, registry, Origin::Stored, budget).ok()?;
-        Some(*self.fingerprints.get_or_init(|| parsed.fingerprints()))
+        // A reference that is missing may still be imported, so that failure is not kept.
+        Imports::default().add(&self.definition, registry).ok()?;
+        let own = &mut Budget::default();
+        let parsed = Parsed::of(&self.definition, registry, Origin::Stored, own);
+        shared.charge(own);
+        *self
+            .fingerprints
+            .get_or_init(|| Some(parsed.ok()?.fingerprints()))
     }
 }
 

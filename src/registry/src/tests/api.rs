@@ -197,6 +197,14 @@ fn an_import_is_repeatable_and_a_conflict_stores_nothing() {
         );
     }
     assert_eq!(server.get("GET /subjects"), json!(["a", "b"]));
+
+    server.call("PUT /config/a", &json!({"compatibility": "NONE"}));
+    let removal = json!({"configs": [["a", {}], ["b", {}]]});
+    assert_eq!(
+        server.call("POST /strandline/import", &removal)["configs"],
+        1
+    );
+    assert_eq!(server.get("GET /config/a")["error_code"], 40408);
 }
 
 #[test]
@@ -266,4 +274,28 @@ fn records_of_other_registries_are_served_or_counted_and_keep_their_fields() {
         key: key.into(),
         value: None
     }));
+}
+
+#[test]
+fn a_full_registry_accepts_the_settings_of_its_subjects_and_its_own() {
+    let mut server = Server::default();
+    server.register("s", &numbered(1));
+    let full = server.registry.bytes();
+    for (path, limit, is_accepted) in [
+        ("/mode", 1, true),
+        ("/mode/s", full, true),
+        ("/mode/s", full / 2, false),
+        ("/mode/new", full, false),
+    ] {
+        let decided = server.decide(&format!("PUT {path}"), &json!({"mode": "READONLY"}));
+        let Ok(Decision::Change(change)) = decided else {
+            panic!("a setting is a change");
+        };
+        let finished = change.finish(&server.registry, None, limit).unwrap();
+        assert_eq!(
+            matches!(finished, Finished::Records(..)),
+            is_accepted,
+            "{path}"
+        );
+    }
 }

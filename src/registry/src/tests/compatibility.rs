@@ -146,6 +146,27 @@ fn json_schema_compares_what_each_schema_admits() {
 }
 
 #[test]
+fn the_keywords_beside_a_ref_count_only_after_draft_7() {
+    let short = json!({"type": "string", "maxLength": 3});
+    let referring = json!({"$ref": "#/definitions/text", "maxLength": 3});
+    for (draft, counts) in [
+        ("http://json-schema.org/draft-07/schema#", false),
+        ("https://json-schema.org/draft/2020-12/schema", true),
+    ] {
+        check(
+            |items: &&Value| {
+                let definitions = json!({"text": {"type": "string"}});
+                json_schema(&json!({"$schema": draft, "definitions": definitions, "items": items}))
+            },
+            &[
+                (&referring, &short, counts, true),
+                (&referring, &json!({"type": "string"}), true, !counts),
+            ],
+        );
+    }
+}
+
+#[test]
 fn protobuf_compares_numbers_and_wire_types() {
     check(
         |text: &&str| proto(&format!("syntax = \"proto3\"; {text}")),

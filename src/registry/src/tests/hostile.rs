@@ -104,6 +104,52 @@ fn a_comparison_that_would_not_end_is_stopped_or_decided() {
 }
 
 #[test]
+fn long_defaults_and_names_are_charged_for_each_use() {
+    let empty =
+        (0..600).map(|n| json!({"type": "record", "name": format!("a{n}.R"), "fields": []}));
+    let enums = (0..50).map(|n| json!({"type": "enum", "name": format!("E{n}"), "symbols": ["A"]}));
+    let of_field: Value = enums.chain([json!("string")]).collect();
+    let field = json!({"name": "f", "type": of_field, "default": "x".repeat(100_000)});
+    for (old, new) in [
+        (
+            avro(&empty.collect()),
+            avro(&json!({"type": "record", "name": "R", "fields": [field]})),
+        ),
+        (
+            json_schema(&json!({"properties": {"a".repeat(100_000): {}}})),
+            json_schema(&json!({"patternProperties": {"[ab]{1000}[^ab]": {}}})),
+        ),
+    ] {
+        let mut server = Server::default();
+        server.register("s", &old);
+        let response = server.call("POST /subjects/s/versions", &new);
+        assert!(response.to_string().contains("too complex"), "{response}");
+    }
+}
+
+#[test]
+fn a_lookup_parses_the_versions_of_a_large_subject_in_several_turns() {
+    let mut server = Server::default();
+    let common = json!({"type": "fixed", "name": "F", "size": 1, "doc": "x".repeat(900_000)});
+    server.register("common", &avro(&common));
+    let version = |number: usize| {
+        let schema = json!({"type": "array", "items": "F", "doc": number.to_string()});
+        referring(avro(&schema), "F", "common", 1)
+    };
+    let versions = (1..=50).map(|number| {
+        let mut fields = version(number);
+        fields["subject"] = "s".into();
+        fields["version"] = number.into();
+        fields["id"] = (number + 1).into();
+        fields
+    });
+    let all = json!({"versions": versions.collect::<Value>()});
+    server.call("POST /strandline/import", &all);
+    let codes = [(); 2].map(|()| server.call("POST /subjects/s", &version(0))["error_code"].take());
+    assert_eq!(codes, [50301, 40403]);
+}
+
+#[test]
 fn mutated_schemas_never_panic() {
     let seeds = [
         (

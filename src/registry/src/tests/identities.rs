@@ -102,3 +102,39 @@ fn an_import_accepts_another_order_of_keys_and_obeys_the_read_only_mode() {
         assert_eq!(server.call(line, &body)["error_code"], 42205);
     }
 }
+
+#[test]
+fn an_id_that_another_registry_gave_to_two_schemas_is_reported_and_not_used_again() {
+    let foreign = |subject: &str, id: i32, text: &str| Record {
+        key: json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1})
+            .to_string()
+            .into(),
+        value: Some(
+            json!({"subject": subject, "version": 1, "id": id, "schema": text})
+                .to_string()
+                .into(),
+        ),
+    };
+    let mut server = Server::replay([
+        foreign("accounts", 5, r#""long""#),
+        foreign("orders", 5, r#""int""#),
+        foreign("short", 6, r#""string""#),
+        foreign("spelled", 6, r#"{"type": "string"}"#),
+    ]);
+    assert_eq!(server.registry.summary()["ambiguous_ids"], json!([5]));
+    for (subject, text) in [("accounts", r#""long""#), ("orders", r#""int""#)] {
+        let found = server.get(&format!("GET /schemas/ids/5?subject={subject}"));
+        assert_eq!(found["schema"], text);
+        let guid = found["guid"].as_str().unwrap();
+        assert_eq!(
+            server.get(&format!("GET /schemas/guids/{guid}"))["schema"],
+            text
+        );
+    }
+    let id = server.register("new", &avro(&json!("int")));
+    assert_eq!(
+        server.get(&format!("GET /schemas/ids/{id}"))["schema"],
+        r#""int""#
+    );
+    assert_eq!([id, server.register("newer", &avro(&json!("int")))], [7, 7]);
+}

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use strandline_tools::Failure;
 use strandline_tools::registry::RegistryClient;
 
-use super::source;
+use super::source::{self, Contents};
 use crate::http_get::Pages;
 
 /// A larger version is a part of its own.
@@ -66,13 +66,20 @@ impl Import {
             "{verb} {} version(s) and {} setting(s). {present} version(s) were there already.",
             counts.versions, counts.configs
         );
-        if contents.skipped_subjects > 0 {
-            return Err(Failure::stderr(format!(
-                "{} subject(s) of other contexts were left out: only the default context is supported",
-                contents.skipped_subjects
-            )));
+        if contents.refused_ids > 0 {
+            eprintln!(
+                "Warning: the source did not name the subjects of {} id(s), so its list of subjects may be incomplete.",
+                contents.refused_ids
+            );
         }
-        Ok(())
+        let omissions = omissions(&contents);
+        if omissions.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::stderr(format!(
+            "The import is incomplete.\n{}",
+            omissions.join("\n")
+        )))
     }
 
     /// `path` gets the memory that the earlier parts need.
@@ -94,6 +101,27 @@ impl Import {
         }
         Ok(all)
     }
+}
+
+fn omissions(contents: &Contents) -> Vec<String> {
+    let unlisted = contents.unlisted_subject.as_ref().map(|subject| format!(
+        "The source has the subject {subject:?}, but did not list it. If the subject is new, run the command again. \
+         Otherwise the source limits its list, or keeps the subject in one of Apicurio's groups, which cannot be imported."
+    ));
+    let unreadable = contents.unreadable.keys().next().map(|first| format!(
+        "The source lists {} version(s) that it does not return, such as version {} of the subject {:?}.",
+        contents.unreadable.len(), first.version, first.subject
+    ));
+    let skipped = (contents.skipped_subjects > 0).then(|| {
+        format!(
+            "{} subject(s) of other contexts were left out: only the default context is supported.",
+            contents.skipped_subjects
+        )
+    });
+    [unlisted, unreadable, skipped]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn with_advice(advice: &str) -> impl FnOnce(Failure) -> Failure {

@@ -1,5 +1,6 @@
 //! `strandline registry`: the status of the built-in schema registry, and migrations to and from it.
 
+mod id_search;
 mod import;
 mod source;
 
@@ -44,6 +45,7 @@ struct Status {
     bytes: u64,
     max_bytes: u64,
     skipped_records: u64,
+    ambiguous_ids: Vec<i32>,
 }
 
 #[doc(hidden)]
@@ -78,6 +80,9 @@ fn text(status: &Status) -> String {
         }
         "owned" => "Strandline writes the topic _schemas.",
         "mirror" => "The registry is read-only, because the topic _schemas is a mirror.",
+        "restored" => {
+            "The registry is read-only, because this cluster was restored with --read-only."
+        }
         "unclaimed" => {
             "The registry is read-only, because another registry may write the topic _schemas."
         }
@@ -90,8 +95,15 @@ fn text(status: &Status) -> String {
             "Skipped records: {count} (other contexts, or formats that this registry does not know)\n"
         ),
     };
+    let ambiguous = match status.ambiguous_ids.as_slice() {
+        [] => String::new(),
+        ids => format!(
+            "Warning: another registry has given each of these ids to several schemas: {ids:?}. \
+             A client that names no subject may decode their records with the wrong schema.\n"
+        ),
+    };
     format!(
-        "{state}\nSubjects: {subjects}\nVersions: {versions}\nHighest id: {highest_id}\nMemory: {:.1} of {:.1} MB\n{skipped}",
+        "{state}\nSubjects: {subjects}\nVersions: {versions}\nHighest id: {highest_id}\nMemory: {:.1} of {:.1} MB\n{skipped}{ambiguous}",
         megabytes(status.bytes),
         megabytes(status.max_bytes)
     )

@@ -13,7 +13,7 @@ impl AvroSchema {
         value: &Value,
         budget: &mut Budget,
     ) -> Result<bool, Invalid> {
-        budget.spend(1)?;
+        budget.spend_on(value.as_str().unwrap_or_default())?;
         let mut all = |parts: &mut dyn Iterator<Item = (TypeId, &Value)>| {
             for (id, part) in parts {
                 if !self.admits(id, part, budget)? {

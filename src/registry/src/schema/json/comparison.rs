@@ -6,9 +6,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use regex::Regex;
 use serde_json::Value;
 
+use super::pattern::Pattern;
 use super::writer::{Case, has_type, listed_values};
 use super::{JsonSchema, Node, Targets, bounds};
 use crate::schema::{Budget, Invalid};
@@ -74,7 +74,7 @@ pub(super) struct Comparison<'a, 'b> {
     /// The reader's schemas that apply to the current value.
     entered: Vec<usize>,
     /// `None` for a pattern that does not compile.
-    pub patterns: HashMap<&'a str, Option<Regex>>,
+    pub patterns: HashMap<&'a str, Option<Pattern>>,
 }
 
 impl<'a> Comparison<'a, '_> {
@@ -119,6 +119,11 @@ impl<'a> Comparison<'a, '_> {
         self.budget.spend(self.entered.len())?;
         if self.entered.contains(&reader.address()) {
             return Ok(());
+        } else if let Some(target) = reader.replacement(self.budget)? {
+            self.budget.descend()?;
+            let verdict = self.accepts_case(target, case);
+            self.budget.ascend();
+            return verdict;
         }
         require(reader.value != false, || {
             "the writer may have a value, and the reader allows none".into()

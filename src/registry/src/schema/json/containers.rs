@@ -4,19 +4,13 @@
 //! name with any value, so a reader cannot give that name a type later.
 
 use std::collections::HashSet;
-
-use regex::RegexBuilder;
+use std::collections::hash_map::Entry;
 
 use super::Node;
 use super::comparison::{Comparison, Failure, Verdict, below, has_applicators, require};
+use super::pattern::Pattern;
 use super::writer::Case;
 use crate::schema::Invalid;
-
-const MAX_PATTERN_BYTES: usize = 256 << 10;
-/// The engine expands each class of characters before its own limit applies.
-const MAX_PATTERN_TEXT_BYTES: usize = 1024;
-const STEPS_PER_PATTERN: usize = 10_000;
-const STEPS_PER_PATTERN_BYTE: usize = 100;
 
 impl<'a> Comparison<'a, '_> {
     pub fn has_required(&mut self, reader: Node<'a>, case: &Case<'a>) -> Verdict {
@@ -200,32 +194,15 @@ impl<'a> Comparison<'a, '_> {
 
     /// `None` for a pattern that the linear-time engine rejects.
     fn matches(&mut self, pattern: &'a str, name: &str) -> Result<Option<bool>, Invalid> {
-        self.budget
-            .spend(pattern.len().saturating_mul(1 + (name.len() >> 4)))?;
-        // ECMA 262 has no flags, and folding the case of a large class is slow.
-        let has_flags = || {
-            pattern
-                .split("(?")
-                .skip(1)
-                .any(|group| !group.starts_with([':', '<']))
+        self.budget.spend_on(pattern)?;
+        let compiled = match self.patterns.entry(pattern) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => unknown.insert(Pattern::compile(pattern, self.budget)?),
         };
-        if pattern.len() > MAX_PATTERN_TEXT_BYTES || has_flags() {
-            return Ok(None);
-        } else if !self.patterns.contains_key(pattern) {
-            self.budget
-                .spend(STEPS_PER_PATTERN + STEPS_PER_PATTERN_BYTE * pattern.len())?;
-            let mut builder = RegexBuilder::new(pattern);
-            let built = builder
-                .size_limit(MAX_PATTERN_BYTES)
-                .dfa_size_limit(MAX_PATTERN_BYTES)
-                .build();
-            self.patterns.insert(pattern, built.ok());
-        }
-        Ok(self
-            .patterns
-            .get(pattern)
-            .and_then(Option::as_ref)
-            .map(|regex| regex.is_match(name)))
+        compiled
+            .as_ref()
+            .map(|pattern| pattern.is_match(name, self.budget))
+            .transpose()
     }
 
     fn names(

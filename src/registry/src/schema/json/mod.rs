@@ -5,6 +5,7 @@
 mod bounds;
 mod comparison;
 mod containers;
+mod pattern;
 mod writer;
 
 use std::collections::HashMap;
@@ -23,6 +24,12 @@ const WITH_SCHEMAS: &str = "additionalItems additionalProperties allOf anyOf con
 /// Keywords whose value has a schema for each name.
 const WITH_NAMED_SCHEMAS: &str =
     "$defs definitions dependencies dependentSchemas patternProperties properties";
+
+/// The beginnings of `$schema` up to draft 7.
+const OLD_DRAFTS: [&str; 2] = [
+    "http://json-schema.org/draft-0",
+    "https://json-schema.org/draft-0",
+];
 
 pub(super) struct JsonSchema {
     root: Value,
@@ -204,6 +211,16 @@ impl<'a> Node<'a> {
             format!("the $ref {reference:?} is neither in the schema nor in its references").into()
         };
         found.map(Some).ok_or_else(missing)
+    }
+
+    /// The target of a `$ref` in drafts 4 to 7, which ignore the keywords beside it.
+    fn replacement(self, budget: &mut Budget) -> Result<Option<Self>, Invalid> {
+        let draft = self.document.get("$schema").and_then(Value::as_str);
+        let is_old = |address: &str| OLD_DRAFTS.iter().any(|start| address.starts_with(start));
+        if !draft.is_some_and(is_old) {
+            return Ok(None);
+        }
+        self.target(budget)
     }
 
     /// Checks the form of the keywords that a comparison reads.

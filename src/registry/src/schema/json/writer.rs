@@ -59,6 +59,11 @@ fn narrow<'a>(
     budget: &mut Budget,
 ) -> Result<Vec<Case<'a>>, Invalid> {
     budget.descend()?;
+    if let Some(target) = schema.replacement(budget)? {
+        let cases = narrow(cases, target, budget)?;
+        budget.ascend();
+        return Ok(cases);
+    }
     let values = listed_values(schema);
     for case in &cases {
         budget.spend(1 + case.parts.len() + values.map_or(0, <[Value]>::len))?;
