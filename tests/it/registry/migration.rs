@@ -87,25 +87,24 @@ async fn a_mirror_is_served_at_once_and_written_after_its_promotion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_ids_of_another_registry_stay_taken_when_its_topic_is_deleted() {
-    let cluster = strandline_tests::TestCluster::start(1, &[LISTENER]).await;
-    let mut client = cluster.client(1).await;
-    client
-        .create_topic(TOPIC, 1, &[("cleanup.policy", "compact")])
-        .await
-        .unwrap();
+    let cluster = strandline_tests::TestCluster::start(3, &[LISTENER]).await;
+    let leader = cluster
+        .create_in_sync(TOPIC, &[("cleanup.policy", "compact")])
+        .await;
+    let mut client = cluster.client(leader).await;
     let records = [foreign("a", 7, &numbered(1))];
     client
         .produce(TOPIC, 0, Compression::None, &records)
         .await
         .unwrap();
-    let registry = Registry::at(cluster.registry_address(1));
+    let registry = Registry::at(cluster.registry_address(leader));
     registry.expect_schema(7, &numbered(1)).await;
     eventually("the ids are reserved", || async {
-        let claim = cluster.quorum(1).image().registry_claim();
+        let claim = cluster.quorum(leader).image().registry_claim();
         (claim.last_reserved_id > 0).then_some(())
     })
     .await;
-    delete_topic(&cluster.address(1), TOPIC).await;
+    delete_topic(&cluster.address(leader), TOPIC).await;
     assert!(registry.register("a", &numbered(2)).await > 100_007);
 }
 
