@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use strandline_types::RemoteLogSegmentMetadata;
@@ -23,6 +24,7 @@ pub struct Store {
     /// Has the access key id.
     pub key_file: PathBuf,
     faults: Mutex<Faults>,
+    revoked_at: Mutex<Option<Instant>>,
     _runtime: Runtime,
 }
 
@@ -36,6 +38,7 @@ impl Store {
             server: runtime.block_on(S3Server::start()),
             key_file,
             faults: Mutex::default(),
+            revoked_at: Mutex::default(),
             _runtime: runtime,
         })
     }
@@ -51,6 +54,19 @@ impl Store {
         let next = self.key_file.with_extension("next");
         fs::write(&next, id)?;
         Ok(fs::rename(next, &self.key_file)?)
+    }
+
+    /// Revokes all keys but this one.
+    pub fn revoke_others(&self, id: &str) {
+        self.server.accept_only(id);
+        *self.revoked_at.lock().unwrap() = Some(Instant::now());
+    }
+
+    /// A start on an unused prefix repeats a denied request once, after 3 s. A second denial ends the
+    /// start, as wrong keys must.
+    pub fn may_rotate_key(&self) -> bool {
+        let revoked_at = *self.revoked_at.lock().unwrap();
+        revoked_at.is_none_or(|at| at.elapsed() > Duration::from_secs(10))
     }
 
     pub fn disturb_deletions(&self, fault: Option<Fault>) {

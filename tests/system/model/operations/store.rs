@@ -66,9 +66,12 @@ impl Worker<'_> {
             &self.run.cluster.store,
             format!("key{}", self.rng.random::<u32>()),
         );
+        if !store.may_rotate_key() {
+            return Ok(());
+        }
         store.issue_key(&id)?;
         pause(&mut self.rng, 3_000);
-        store.server.accept_only(&id);
+        store.revoke_others(&id);
         self.event(format!("store: only {id} is valid"));
         Ok(())
     }
