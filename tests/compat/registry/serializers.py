@@ -1,4 +1,4 @@
-"""Confluent's serializers write all three formats, with references. The console consumer reads them, and the console producer writes them again."""
+"""Confluent's serializers write all three formats, with references. The console tools read them, and write them again."""
 
 import importlib
 import json

@@ -76,8 +76,8 @@ def serve(respond):
 def wrong_address():
     """A server that is no registry, or that denies the request, costs no record."""
     site = serve(lambda path: (int(path.split("/")[1]), b"<html>"))
-    run("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest".split())
-    options = "--topic t --max-messages 1 --timeout-ms 30000 --value-deserializer registry".split()
+    run(["kafka-configs", "--alter", "--group", "queue", "--add-config", "share.auto.offset.reset=earliest"])
+    options = ["--topic", "t", "--max-messages", "1", "--timeout-ms", "30000", "--value-deserializer", "registry"]
     queue = ["kafka-console-share-consumer", *options, "--group", "queue", "--reject-message-on-error"]
     for status in (200, 403, 404):
         variables = {"SCHEMA_REGISTRY_URL": f"{site}/{status}"}
@@ -93,8 +93,8 @@ def late_schema():
     framed = b"\0\0\0\0\4\x0e"
     producer.produce("late", framed)
     assert producer.flush(30) == 0
-    options = "--topic late --from-beginning --timeout-ms 30000 --value-deserializer registry --skip-message-on-error".split()
-    command = [os.environ["STRANDLINE"], "kafka-console-consumer", *options]
+    options = ["--topic", "late", "--from-beginning", "--timeout-ms", "30000", "--value-deserializer", "registry"]
+    command = [os.environ["STRANDLINE"], "kafka-console-consumer", *options, "--skip-message-on-error"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as consumer:
         assert "does not have it" in consumer.stdout.readline()
         assert REGISTRY.register_schema("late-value", Schema('"long"', "AVRO")) == 4
