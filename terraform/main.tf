@@ -21,6 +21,8 @@ locals {
   vpc_id     = var.create_vpc ? module.network[0].vpc_id : var.vpc_id
   subnet_ids = var.create_vpc ? module.network[0].private_subnet_ids : var.subnet_ids
   tags       = merge({ strandline = var.name }, var.tags)
+
+  bucket_prefix = coalesce(var.bucket_prefix, var.name)
 }
 
 module "network" {
@@ -69,7 +71,7 @@ module "brokers" {
   bucket_name                     = module.bucket.bucket_name
   bucket_arn                      = module.bucket.bucket_arn
   bucket_kms_key_arn              = var.bucket_kms_key_arn
-  bucket_prefix                   = coalesce(var.bucket_prefix, var.name)
+  bucket_prefix                   = local.bucket_prefix
   network_dependencies            = flatten(module.network[*].route_ids)
   package_file                    = var.package_file
   package_url                     = var.package_url

@@ -52,3 +52,8 @@ output "outdated_brokers" {
   description = "Ids of the brokers that `operate roll` would replace."
   value       = module.brokers.outdated_brokers
 }
+
+output "table_read_policy" {
+  description = "IAM policy in JSON that reads the tables of table_topic_ids, for the role of a query engine. Null without such topics."
+  value       = length(var.table_topic_ids) == 0 ? null : jsonencode(local.table_read_policy)
+}

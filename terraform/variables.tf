@@ -270,6 +270,18 @@ variable "bucket_noncurrent_version_days" {
   default     = null
 }
 
+variable "table_topic_ids" {
+  description = "Topics whose Iceberg tables table_read_policy lets a reader query: each id as kafka-topics.sh prints it, or as the 32 hex digits of the table's location."
+  type        = set(string)
+  default     = []
+  nullable    = false
+
+  validation {
+    condition     = alltrue([for id in var.table_topic_ids : can(regex("^([0-9a-f]{32}|[A-Za-z0-9_-]{21}[AQgw])$", id))])
+    error_message = "table_topic_ids takes ids, not names: the TopicId of kafka-topics.sh --describe, or 32 hex digits."
+  }
+}
+
 # --- Cost
 
 variable "expected_load" {

@@ -92,6 +92,49 @@ run "three_brokers_in_three_zones" {
     condition     = length(split(",", output.bootstrap_brokers)) == 3
     error_message = "All brokers are named for bootstrap.servers."
   }
+  assert {
+    condition     = output.table_read_policy == null
+    error_message = "No table is readable by default."
+  }
+}
+
+run "a_policy_reads_only_the_chosen_tables" {
+  command = apply
+
+  variables {
+    # The first two are one topic. The last id begins with zeros.
+    table_topic_ids    = ["nsocemFPQGuQDzAQC6LOBA", "9eca1c7a614f406b900f30100ba2ce04", "AAD7_wAAAAAAAAAAAAAAAQ"]
+    bucket_prefix      = "clusters/a"
+    bucket_kms_key_arn = "arn:aws:kms:eu-west-1:123456789012:key/bucket"
+  }
+
+  assert {
+    condition = jsondecode(output.table_read_policy).Statement[0].Resource == [
+      "arn:aws:s3:::test-bucket/clusters/a/tables/9eca1c7a614f406b900f30100ba2ce04/*",
+      "arn:aws:s3:::test-bucket/clusters/a/tables/0000fbff000000000000000000000001/*",
+      "arn:aws:s3:::test-bucket/clusters/a/segments/9eca1c7a614f406b900f30100ba2ce04/*.log",
+      "arn:aws:s3:::test-bucket/clusters/a/segments/0000fbff000000000000000000000001/*.log",
+    ]
+    error_message = "The policy names the metadata and the log objects of each topic once."
+  }
+  assert {
+    condition     = flatten(jsondecode(output.table_read_policy).Statement[*].Action) == ["s3:GetObject", "s3:ListBucket", "kms:Decrypt"]
+    error_message = "The policy only reads."
+  }
+  assert {
+    condition     = alltrue([for prefix in jsondecode(output.table_read_policy).Statement[1].Condition.StringLike["s3:prefix"] : startswith(prefix, "clusters/a/tables/")])
+    error_message = "Only the metadata can be listed."
+  }
+}
+
+run "a_table_is_chosen_by_its_id" {
+  command = plan
+
+  variables {
+    table_topic_ids = ["*"]
+  }
+
+  expect_failures = [var.table_topic_ids]
 }
 
 run "every_zone_reaches_secrets_manager_by_itself" {
