@@ -192,6 +192,12 @@ groups:
         annotations:
           summary: "{{ $value }} objects in the bucket are missing or corrupt. Repair them while replicas still have their records."
           runbook: Objects are missing or corrupt
+      - alert: StrandlineParquetBlockDiffers
+        expr: increase(strandline_remote_parquet_differing_blocks_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has stored a Parquet block without rows, because it failed its check. A table lacks records."
+          runbook: A table lacks offsets
       - alert: StrandlineRelayFallback
         expr: sum by (reason) (rate(strandline_relay_fallbacks_total{reason=~"store|memory|slow_client"}[5m])) > 1
         for: 30m

@@ -1,4 +1,4 @@
-# The alerts about an outage of the object store or of the quorum. tests/deploy/alerts runs this file.
+# The alerts about an outage of the object store or of the quorum, and about Parquet blocks. tests/deploy/alerts runs this file.
 rule_files: [../../config/prometheus/rules.yml]
 evaluation_interval: 30s
 tests:
@@ -59,3 +59,23 @@ tests:
             exp_annotations:
               summary: "0 controllers are active instead of one: no topic can be changed and no leader elected."
               runbook: The quorum is lost
+  - interval: 30s
+    input_series:
+      # One block differs on "faulty" after five minutes. "restarted" counted one before the test, and its restart resets the counter.
+      - {series: 'strandline_remote_parquet_differing_blocks_total{instance="faulty"}', values: 0+0x9 1+0x150}
+      - {series: 'strandline_remote_parquet_differing_blocks_total{instance="healthy"}', values: 0+0x160}
+      - {series: 'strandline_remote_parquet_differing_blocks_total{instance="restarted"}', values: 1+0x9 0+0x150}
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: StrandlineParquetBlockDiffers
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: StrandlineParquetBlockDiffers
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: faulty}
+            exp_annotations:
+              summary: faulty has stored a Parquet block without rows, because it failed its check. A table lacks records.
+              runbook: A table lacks offsets
+      - eval_time: 70m
+        alertname: StrandlineParquetBlockDiffers
+        exp_alerts: []
