@@ -50,6 +50,18 @@ def rules():
     yield b"RULE:^CN=(.*),O=(\\w+)$/$1@$2/L,DEFAULT\0CN=a,O=b"
 
 
-SEEDS = {seeds.__name__: seeds for seeds in (handshake, stores, token, sasl, rules)}
+def parquet():
+    file = (pathlib.Path(__file__).parent.parent / "tests/fixtures/segment.parquet").read_bytes()
+    yield file[: int.from_bytes(file[8:12])]
+    # A batch of one record with a key, a value and a header.
+    batch = bytes(7) + b"\1" + bytes(49) + b"\0\0\0\1" + b"\x18\0\0\0\2k\2v\2\2h\2x"
+    yield batch
+    # A block whose frame is not compressed, with that batch as it is.
+    batch = batch[:8] + (len(batch) - 12).to_bytes(4) + bytes(4) + b"\2" + batch[17:]
+    frame = bytes(27) + b"\1\2\1\0" + bytes(10) + bytes([len(batch)]) + batch
+    yield b"P" + bytes(39) + len(frame).to_bytes(4) + bytes(4) + len(batch).to_bytes(4) + bytes(8) + frame
+
+
+SEEDS = {seeds.__name__: seeds for seeds in (handshake, stores, token, sasl, rules, parquet)}
 for index, seed in enumerate(SEEDS.get(sys.argv[1], list)()):
     pathlib.Path(sys.argv[2], f"seed-{index}").write_bytes(seed)

@@ -11,7 +11,8 @@
 //! | `bootstrap` | chooses the uploaded segments that a new replica skips |
 //! | [`upload`], `remote_copies` | upload a segment, and check its objects before an eviction |
 //! | `read` | the remote read path: [`streams`], [`reader`], [`cache`], [`governor`] |
-//! | [`compaction`], [`merge`] | decide which remote segments are rewritten |
+//! | [`compaction`], [`merge`], `conversion` | decide which remote segments are rewritten |
+//! | `table` | derives the Iceberg table of a topic from its Parquet segments |
 //! | [`side`], [`manifest`], [`bundle`], [`keys`] | the formats and the keys of objects |
 //! | [`collector`], [`known`] | delete released objects, and know the objects that must stay |
 //! | [`ownership`], [`marker`] | decide which cluster owns a prefix |
@@ -34,6 +35,8 @@ pub mod bundle;
 mod chunk_checksums;
 pub mod collector;
 pub mod compaction;
+#[doc(hidden)]
+pub mod conversion;
 pub mod cost;
 mod credentials;
 pub mod keys;
@@ -55,6 +58,8 @@ mod released;
 pub mod remote_copies;
 pub mod side;
 pub mod store;
+#[doc(hidden)]
+pub mod table;
 pub mod throttle;
 pub mod upload;
 

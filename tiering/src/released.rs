@@ -226,6 +226,7 @@ impl CostReport {
         what_if: WhatIf,
     ) -> Result<Self, String> {
         let measured = MeasuredUsage {
+            formats: std::collections::BTreeMap::new(),
             usage: cluster.clone(),
             checks: *checks,
             relay: RelayUsage::default(),

@@ -10,6 +10,7 @@
 //! A reader ignores kinds that it does not know, and rejects another magic. The CRC of the whole
 //! object is in the quorum's metadata. The CRC of each section shows which one is corrupt.
 
+mod blocks;
 mod head;
 mod index;
 mod keys;
@@ -22,6 +23,7 @@ use thiserror::Error;
 
 use crate::crc32c;
 use crate::upload::PART_BYTES;
+pub(crate) use blocks::time_index_of;
 #[doc(hidden)]
 pub use head::IndexPlaces;
 pub(crate) use head::{Head, head_bytes};
@@ -33,7 +35,8 @@ pub use transactions::{SegmentTransactions, decode_transactions};
 const MAGIC: &[u8; 8] = b"STRSIDE1";
 const SECTION_ENTRY_BYTES: usize = 16;
 
-/// The kind of a section. The first five are Kafka's files, byte for byte.
+/// The kind of a section. The first five are Kafka's files, byte for byte. `blocks.rs` has a further
+/// kind, and the indexes of a Parquet file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum SectionKind {
@@ -84,12 +87,12 @@ pub enum SideError {
 /// Collects sections.
 #[derive(Debug, Default)]
 pub struct SideBuilder {
-    sections: Vec<(SectionKind, Bytes)>,
+    sections: Vec<(u32, Bytes)>,
 }
 
 impl SideBuilder {
     pub fn section(mut self, kind: SectionKind, bytes: impl Into<Bytes>) -> Self {
-        self.sections.push((kind, bytes.into()));
+        self.sections.push((kind as u32, bytes.into()));
         self
     }
 
@@ -99,7 +102,7 @@ impl SideBuilder {
         out.put_u32(self.sections.len() as u32);
         let mut offset = out.len() + self.sections.len() * SECTION_ENTRY_BYTES;
         for (kind, bytes) in &self.sections {
-            out.put_u32(*kind as u32);
+            out.put_u32(*kind);
             out.put_u32(offset as u32);
             out.put_u32(bytes.len() as u32);
             out.put_u32(crc32c(bytes));

@@ -49,9 +49,9 @@ pub mod operations {
         ClusterPools, ClusterReport, ClusterStores, FullPool, MAX_COPY_LAG_MS, StoreFault,
         StoreStatus,
     };
-    #[doc(hidden)]
-    pub use strandline_remote::OutageTolerance;
     pub use strandline_remote::ScrubCoverage;
+    #[doc(hidden)]
+    pub use strandline_remote::{OutageTolerance, TableStatus};
 }
 
 /// The responses of the routes under `/links`.

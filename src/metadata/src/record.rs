@@ -16,6 +16,7 @@ use thiserror::Error;
 use crate::SegmentBundle;
 use crate::balancing::BalancingRecord;
 use crate::config::dead_letters;
+use crate::config::{FORMAT_KEY, TABLE_JSON_KEY};
 use crate::features::{LEVEL_3, LEVEL_4, LEVEL_5};
 use crate::image::{BrokerImage, PartitionImage, TieringState};
 use crate::quota::{QuotaEntity, QuotaRate};
@@ -204,10 +205,12 @@ pub enum MetadataRecord {
     Balancing(#[n(0)] BalancingRecord),
 }
 
-/// An earlier release rejects every change of a topic or group that has a key of Kafka 4.4.
+/// An earlier release rejects every change of a topic or group that has a key which it does not know.
 fn is_key_of_level_5(resource: &ConfigResource, key: &str) -> bool {
     match resource {
-        ConfigResource::Topic(_) => key == "max.decompressed.message.bytes",
+        ConfigResource::Topic(_) => {
+            ["max.decompressed.message.bytes", FORMAT_KEY, TABLE_JSON_KEY].contains(&key)
+        }
         ConfigResource::Group(_) => crate::config::group_def(key).is_some_and(|def| def.internal),
         _ => false,
     }
@@ -245,6 +248,7 @@ impl MetadataRecord {
             | Self::LostReplicas { .. }
             | Self::FeatureLevel { .. }
             | Self::DeletedTopic { .. } => 1,
+            Self::RemoteSegment(entry) if entry.id.format().is_parquet() => LEVEL_5,
             // Pages, and segments in objects that another copy has written.
             Self::RemoteSegment(entry) => {
                 let mut extents = entry.extents();

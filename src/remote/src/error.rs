@@ -31,6 +31,10 @@ pub enum RemoteLogError {
     Overtaken,
     #[error("remote segment {0} is corrupt: {1}")]
     Corrupt(RemoteLogSegmentId, String),
+    #[error(
+        "the partition would exceed retention.bytes by {0} bytes, and retention would delete records; raise retention.bytes"
+    )]
+    ExceedsRetention(u64),
     #[error("eviction needs strandline.version 4")]
     NoEviction,
     #[doc(hidden)]
@@ -38,7 +42,7 @@ pub enum RemoteLogError {
     EvictionBlocked(String),
     #[error("the controller has not recorded that the earlier records are only in the bucket")]
     EvictionNotCommitted,
-    /// The error of a bundle, for each of its partitions.
+    /// An error that is reported several times, such as that of a bundle for each of its partitions.
     #[error(transparent)]
     Bundle(std::sync::Arc<Self>),
     #[error(transparent)]
@@ -61,6 +65,31 @@ pub enum RemoteLogError {
     Log(#[from] LogError),
     #[error(transparent)]
     Task(#[from] JoinError),
+}
+
+impl RemoteLogError {
+    pub(crate) fn unknown_aborts(segment: RemoteLogSegmentId) -> Self {
+        let reason = "the list of aborted transactions is unreadable";
+        Self::Corrupt(segment, reason.into())
+    }
+
+    /// Whether the same rewrite would fail again, until an operator acts.
+    pub(crate) fn is_lasting(&self) -> bool {
+        match self {
+            Self::Corrupt(..) | Self::ExceedsRetention(_) => true,
+            Self::Object(error) => error.is_loss(),
+            Self::Fetch(error) => !matches!(error, FetchError::Store { .. }),
+            _ => false,
+        }
+    }
+
+    /// The segment that is at fault, if the error names it.
+    pub(crate) fn segment(&self) -> Option<RemoteLogSegmentId> {
+        match self {
+            Self::Corrupt(id, _) => Some(*id),
+            _ => None,
+        }
+    }
 }
 
 pub(crate) fn ensure<E>(condition: bool, error: E) -> Result<(), E> {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::StreamExt;
+use strandline_metadata::config::keys;
 use strandline_metadata::controller::{BundleCommand, Command};
 use strandline_metadata::features::{LEVEL_3, LEVEL_4, STRANDLINE_VERSION};
 use strandline_metadata::recovery::Pins;
@@ -160,6 +161,10 @@ impl Task for GarbageCollection {
             }
         }
         self.round = (self.round + 1) % BUNDLE_INTERVALS;
+        let kept_ms = node
+            .config()
+            .number_of(keys::STRANDLINE_TABLE_FILE_RETENTION_MS);
+        self.collector.keep_parquet_files_for(kept_ms);
         loop {
             let image = node.quorum.image();
             let is_own =

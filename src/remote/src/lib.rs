@@ -9,7 +9,8 @@
 //! | `eviction` | frees a filling log directory |
 //! | `store_report`, `outage_tolerance` | tell whether the stores work, and how long an outage each disk can last |
 //! | `bootstrap` | lets a new replica start after the uploaded segments |
-//! | `compaction` | compacts and merges remote segments |
+//! | `compaction` | compacts, merges and converts remote segments |
+//! | `tables` | publishes the Iceberg tables |
 //! | `garbage_collection` | deletes the objects that the quorum has released |
 //! | `hung_disk` | ends the work on a log directory that hangs |
 //! | `opening`, `ownership`, `prefix_keeper` | open the stores, and keep their prefixes |
@@ -48,6 +49,7 @@ mod released;
 pub mod status;
 mod store_report;
 mod switched_off;
+mod tables;
 mod tier;
 mod time_lookup;
 mod upload;
@@ -70,6 +72,8 @@ pub use backup::scrub::verify::PartitionVerification;
 pub use backup::scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
 #[doc(hidden)]
 pub use bootstrap::ReplicaBootstrap;
+#[doc(hidden)]
+pub use compaction::conversion::FormatConversion;
 pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
 pub use garbage_collection::GarbageCollection;
@@ -84,9 +88,13 @@ pub use read::state::RemoteStateReader;
 pub use reconciler::{Reconciler, take_over_partitions};
 #[doc(hidden)]
 pub use store_report::{StoreCheck, StoreReport, StoreReportRequest};
+#[doc(hidden)]
+pub use tables::{TablePublishing, TableStatus};
 pub use tier::Tier;
 #[doc(hidden)]
 pub use time_lookup::{LargeTurn, LookupKey, LookupResults, RangeLookup};
+#[doc(hidden)]
+pub use upload::encoding::ValueDecoders;
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;
 

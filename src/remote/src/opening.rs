@@ -94,7 +94,9 @@ pub async fn open_tier(
     let processors = available_parallelism().map_or(1, usize::from);
     // Each upload may leave a thread blocked on a hung disk.
     let uploads = config.number_of(keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE);
-    let file_threads = FILE_THREADS + uploads.clamp(1, MAX_UPLOAD_THREADS) as usize;
+    // Uploads of Parquet files have as many slots again, and each processor may encode and decode.
+    let uploads = 2 * uploads.clamp(1, MAX_UPLOAD_THREADS) as usize;
+    let file_threads = FILE_THREADS + uploads + 2 * processors;
     let threads = BackgroundThreads::start("remote", processors, file_threads)?;
     let own = settings.clone();
     let cluster_id = quorum.image().cluster_id.clone();

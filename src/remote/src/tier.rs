@@ -10,8 +10,9 @@ use strandline_tiering::governor::Governor;
 use strandline_tiering::reader::{BatchOutline, RemoteReader};
 use strandline_tiering::store::{RemoteStore, store_setting};
 use strandline_tiering::streams::RemoteStreams;
+use strandline_tiering::table::TableStore;
 use strandline_tiering::throttle::Throttle;
-use strandline_tiering::upload::{CopyMemory, Uploader};
+use strandline_tiering::upload::{CopyMemory, Encoders, Uploader};
 use strandline_types::sync::Mutex;
 use strandline_types::{RemoteLogSegmentId, TopicIdPartition};
 use strandline_wire::batch::BatchHeader;
@@ -54,6 +55,14 @@ pub struct Tier {
     pub(crate) bundle_turn: tokio::sync::Mutex<()>,
     read_throttle: Arc<Throttle>,
     pub(crate) copy_slots: CopySlots,
+    /// Uploads of Parquet files wait for the encoders, so they leave `copy_slots` to the others.
+    pub(crate) parquet_slots: CopySlots,
+    #[doc(hidden)]
+    pub encoders: Arc<Encoders>,
+    /// The bytes that conversions have written.
+    #[doc(hidden)]
+    pub converted_bytes: AtomicU64,
+    pub(crate) tables: TableStore,
     pub(crate) read_lines: Mutex<LogLimit<TopicIdPartition>>,
     pub(crate) failing_reads: Mutex<FailingReads>,
     /// A scrub waits for a lost manifest page.
@@ -124,10 +133,21 @@ impl Tier {
             cache,
             decode: outline,
         };
+        let uploader = uploader(store.clone(), config, copies);
+        // Encoding is the heaviest background work, so it never has all processors.
+        let encoders = std::thread::available_parallelism().map_or(1, usize::from) / 2;
         Ok(Self {
             streams: RemoteStreams::new(reader.clone()),
+            tables: TableStore::new(
+                store.clone(),
+                uploader.store_id.clone(),
+                reader.cache.clone(),
+            ),
+            encoders: Arc::new(Encoders::new(encoders)),
+            converted_bytes: AtomicU64::new(0),
+            parquet_slots: CopySlots::new(config.number_of(COPIERS)),
             reader,
-            uploader: uploader(store.clone(), config, copies),
+            uploader,
             store,
             status: TierStatus::default(),
             eviction: eviction::EvictionStatus::default(),
@@ -163,6 +183,7 @@ impl Tier {
         self.read_throttle.set_rate(rate(config, FETCH_RATE));
         self.uploader.throttle.set_rate(rate(config, COPY_RATE));
         self.copy_slots.resize(config.number_of(COPIERS));
+        self.parquet_slots.resize(config.number_of(COPIERS));
     }
 
     /// Whether the prefix that segments are copied to is known to be this cluster's.

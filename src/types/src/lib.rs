@@ -54,6 +54,8 @@ pub use properties::{
     PropertiesError, escape_property, is_utf16, parse_properties, property_warning,
 };
 pub use record_age::{is_expired, newest_record_ms};
+#[doc(hidden)]
+pub use remote::RemoteFormat;
 pub use remote::{EpochStart, RemoteLogSegmentId, RemoteLogSegmentMetadata, RemoteLogSegmentState};
 pub use secret::{Secret, redact_setting, redact_url};
 pub use topic_name::{TopicNameError, validate_topic_name};

@@ -4,7 +4,7 @@
 use minicbor::{Decode, Encode};
 use uuid::Uuid;
 
-use crate::RemoteLogSegmentId;
+use crate::{RemoteFormat, RemoteLogSegmentId};
 
 /// A point in the history of a prefix. The quorum commits a generation before a broker writes it to
 /// the bucket, so a quorum that does not know the bucket's generation has lost commits.
@@ -83,7 +83,8 @@ pub enum PrefixChange {
     Dispute,
 }
 
-/// Bits 48 to 63 of a numbered id: UUID version 8, and twelve fixed bits.
+/// Bits 48 to 63 of a numbered id: UUID version 8, and twelve fixed bits. The number of the
+/// segment's [`RemoteFormat`] is added to them.
 const NUMBERED: u128 = 0x8534;
 /// An upload number has 48 bits.
 const MAX_UPLOAD_NUMBER: u64 = (1 << 48) - 1;
@@ -98,11 +99,34 @@ impl RemoteLogSegmentId {
 
     /// The upload number; 0 for an id without one.
     pub fn upload_number(self) -> u64 {
-        let bits = self.0.as_u128();
-        if (bits >> 64) & 0xffff == NUMBERED {
-            (bits >> 80) as u64
-        } else {
-            0
+        match self.numbered_format() {
+            Some(_) => (self.0.as_u128() >> 80) as u64,
+            None => 0,
+        }
+    }
+
+    /// The format of the segment's log object. A manifest page with any Parquet file counts as Parquet.
+    #[doc(hidden)]
+    pub fn format(self) -> RemoteFormat {
+        self.numbered_format().unwrap_or_default()
+    }
+
+    /// The id for a segment of this format, with the same upload number and the same last 64 bits.
+    #[doc(hidden)]
+    pub fn in_format(self, format: RemoteFormat) -> Self {
+        if self.format() == format {
+            return self;
+        }
+        let plain = Self::numbered(self.upload_number(), self.0).0.as_u128();
+        Self(Uuid::from_u128(plain + ((format as u128) << 64)))
+    }
+
+    fn numbered_format(self) -> Option<RemoteFormat> {
+        match ((self.0.as_u128() >> 64) & 0xffff).checked_sub(NUMBERED)? {
+            0 => Some(RemoteFormat::Segment),
+            1 => Some(RemoteFormat::Parquet),
+            2 => Some(RemoteFormat::ParquetWithJson),
+            _ => None,
         }
     }
 }

@@ -18,6 +18,25 @@ impl fmt::Display for RemoteLogSegmentId {
     }
 }
 
+/// The format of a log object. The segment's id has it, so the metadata and the keys of objects show
+/// it without a request. The Parquet formats need level 5.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RemoteFormat {
+    /// The bytes of Kafka's segment file.
+    #[default]
+    Segment = 0,
+    Parquet = 1,
+    /// The column `value_json` is filled.
+    ParquetWithJson = 2,
+}
+
+impl RemoteFormat {
+    pub fn is_parquet(self) -> bool {
+        self != Self::Segment
+    }
+}
+
 /// Where a remote segment stands in its life. Readers see `CopySegmentFinished` and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]

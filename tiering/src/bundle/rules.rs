@@ -23,7 +23,7 @@ pub struct BundleGroup {
 impl BundleGroup {
     /// The length and the start of the longest window around `time_ms` that has ended. Windows are nested, and
     /// aligned to the clock, so all partitions of a bundle merge together.
-    pub(super) fn ended_window(
+    pub(crate) fn ended_window(
         &self,
         time_ms: TimestampMs,
         now_ms: TimestampMs,
@@ -49,7 +49,7 @@ pub struct BundleRules {
     /// The bundled bytes that one partition adds at once stay below this.
     pub(super) limit_bytes: u64,
     segment_bytes: u64,
-    pub(super) merging: MergeLimits,
+    pub(crate) merging: MergeLimits,
 }
 
 impl BundleRules {

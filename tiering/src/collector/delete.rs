@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use object_store::path::Path;
-use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
+use strandline_types::{ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use thiserror::Error;
 
 use super::schedule::is_unfinished;
@@ -117,7 +117,9 @@ pub async fn delete_released(
                 && let Ok((store, key)) = stores.locate(&object)
             {
                 if abort_error.is_none() {
-                    let aborted = if extent.length > PART_BYTES as u64 {
+                    // The announced length of a Parquet file is that of its segment.
+                    let is_parquet = kind == ObjectKind::Log && entry.id.format().is_parquet();
+                    let aborted = if is_parquet || extent.length > PART_BYTES as u64 {
                         store.abort_uploads(&key).await.err()
                     } else {
                         store.remove_staged_files(&key).await.err()

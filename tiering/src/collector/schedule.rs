@@ -108,9 +108,17 @@ pub fn collecting_broker(
 #[derive(Debug, Default)]
 pub struct Collector {
     times: BTreeMap<Key, Times>,
+    parquet_retention_ms: i64,
 }
 
 impl Collector {
+    /// A Parquet file that was readable stays for so long after this collector has first seen it
+    /// released, because a query may have found it in a table.
+    #[doc(hidden)]
+    pub fn keep_parquet_files_for(&mut self, ms: i64) {
+        self.parquet_retention_ms = ms;
+    }
+
     /// The garbage to delete now, at most `limit`, beginning with the longest overdue. An image of any age will do, because
     /// nothing that was released becomes readable again. `is_own` takes the argument of [`collecting_broker`].
     pub fn choose(
@@ -160,7 +168,12 @@ impl Collector {
                 has_failed: false,
             });
             self.times.insert(key, times);
-            if times.due <= now {
+            let is_kept = entry.is_some_and(|entry| {
+                entry.id.format().is_parquet()
+                    && !is_unfinished(entry)
+                    && now.ms_since(times.first_seen) < self.parquet_retention_ms
+            });
+            if times.due <= now && !is_kept {
                 due.push((times.due, key, entry));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use strandline_metadata::config::{RELAY_KEY, STORAGE_CLASS_KEY};
+use strandline_metadata::config::{FORMAT_KEY, RELAY_KEY, STORAGE_CLASS_KEY};
 use thiserror::Error;
 
 pub(super) const PRICES_FILE_KEY: &str = "strandline.cost.prices.file";
@@ -37,7 +37,8 @@ pub enum CostQueryError {
     Duplicate(String),
     #[error(
         "unknown key {0:?}; the keys are retention.ms, retention.bytes, local.retention.ms, \
-         local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, {RELAY_KEY} and \
+         local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, {RELAY_KEY}, \
+         {FORMAT_KEY} and \
          {STORAGE_CLASS_KEY}"
     )]
     UnknownKey(String),

@@ -7,6 +7,7 @@
 use serde::Serialize;
 
 use super::budget::{Archive, CheckBudget};
+use super::format::FormatEffect;
 use super::prices::{ClassPrices, PriceSheet};
 use super::relay::RelayEffect;
 use super::settings::CostSettings;
@@ -47,7 +48,7 @@ impl Dollars {
     }
 }
 
-/// In bytes: one copy of the log, all local replicas, and the bucket.
+/// In bytes: one copy of the log as plain segments, all local replicas, and the bucket.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
     log: f64,
@@ -63,6 +64,7 @@ pub(super) struct Estimate<'a> {
     /// The other topics, which share the budget of the checks.
     pub others: Archive,
     pub relay: RelayEffect,
+    pub format: FormatEffect,
 }
 
 /// `None` if `whole` is zero.
@@ -82,18 +84,19 @@ impl Estimate<'_> {
             usage, settings, ..
         } = *self;
         let partitions = usage.partitions as f64;
-        let kept = |ms: i64, bytes: i64| {
-            [(ms, self.rate() / 1000.0), (bytes, partitions)]
+        let share = self.format.share;
+        let kept = |ms: i64, bytes: i64, share: f64| {
+            [(ms, self.rate() / 1000.0), (bytes, partitions / share)]
                 .into_iter()
                 .filter(|(limit, _)| *limit >= 0)
                 .map(|(limit, unit)| limit as f64 * unit)
                 .fold(f64::INFINITY, f64::min)
         };
-        let grown = usage.log_bytes as f64 + self.growth() * YEAR;
+        let grown = self.log_bytes() + self.growth() * YEAR;
         // Retention deletes whole segments.
         let active = self.segment_bytes() * partitions / 2.0;
         let log = if settings.expires {
-            grown.min(kept(settings.retention_ms, settings.retention_bytes) + active)
+            grown.min(kept(settings.retention_ms, settings.retention_bytes, share) + active)
         } else {
             grown
         };
@@ -101,9 +104,10 @@ impl Estimate<'_> {
         let local = kept(
             or(settings.local_retention_ms, settings.retention_ms),
             or(settings.local_retention_bytes, settings.retention_bytes),
+            1.0,
         ) + active;
         let (local, remote) = if settings.is_tiered {
-            (local.min(log), log)
+            (local.min(log), log * share)
         } else {
             (log, 0.0)
         };
@@ -120,15 +124,17 @@ impl Estimate<'_> {
         let (own, new) = (
             Self {
                 settings: &usage.settings,
+                format: self.format.own(),
                 ..*self
             }
             .projected(),
             self.projected(),
         );
-        let scaled = |bytes: u64, new, own| bytes as f64 * ratio(new, own).unwrap_or(1.0);
-        let log = scaled(usage.log_bytes, new.log, own.log);
+        let scaled = |bytes: f64, new, own| bytes * ratio(new, own).unwrap_or(1.0);
+        let log = scaled(self.log_bytes(), new.log, own.log);
+        let stored = self.format.remote_bytes(usage.stored.remote_bytes() as f64);
         let all_local = log * usage.replication_factor as f64;
-        let local = scaled(usage.local_bytes, new.local, own.local)
+        let local = scaled(usage.local_bytes as f64, new.local, own.local)
             .min(all_local.max(usage.local_bytes as f64));
         match (usage.settings.is_tiered, self.settings.is_tiered) {
             (true, false) => Sizes {
@@ -139,12 +145,16 @@ impl Estimate<'_> {
             (false, true) => Sizes {
                 log,
                 local,
-                remote: log,
+                remote: log * self.format.share,
             },
             _ => Sizes {
                 log,
                 local,
-                remote: scaled(usage.stored.remote_bytes(), new.remote, own.remote),
+                remote: if own.remote > 0.0 {
+                    scaled(stored, new.log, own.log)
+                } else {
+                    stored
+                },
             },
         }
     }
@@ -153,15 +163,19 @@ impl Estimate<'_> {
     pub fn next_month(&self) -> Sizes {
         let now = self.present();
         let projected = self.projected();
-        let mean = |now: f64, projected: f64, copies: u64| {
-            let added = self.growth() * MONTH * copies as f64;
+        let mean = |now: f64, projected: f64, copies: f64| {
+            let added = self.growth() * MONTH * copies;
             let kept = (projected - now).min(added).max(0.0);
             now + kept - ratio(kept * kept, 2.0 * added).unwrap_or(0.0)
         };
         Sizes {
-            log: mean(now.log, projected.log, 1),
-            local: mean(now.local, projected.local, self.usage.replication_factor),
-            remote: mean(now.remote, projected.remote, 1),
+            log: mean(now.log, projected.log, 1.0),
+            local: mean(
+                now.local,
+                projected.local,
+                self.usage.replication_factor as f64,
+            ),
+            remote: mean(now.remote, projected.remote, self.format.share),
         }
     }
 
@@ -242,6 +256,10 @@ impl Estimate<'_> {
         dollars.local_disk + self.cross_zone(self.usage.cross_zone)
     }
 
+    fn log_bytes(&self) -> f64 {
+        self.usage.log_bytes as f64 + self.format.saved_bytes
+    }
+
     /// The bytes per second by which the log grows, before retention.
     fn growth(&self) -> f64 {
         if self.settings.is_compacted {
@@ -261,7 +279,7 @@ impl Estimate<'_> {
         };
         self.usage
             .ingest
-            .max(ratio(self.usage.log_bytes as f64, seconds).unwrap_or(0.0))
+            .max(ratio(self.log_bytes(), seconds).unwrap_or(0.0))
     }
 
     fn segment_bytes(&self) -> f64 {
@@ -333,7 +351,7 @@ impl Estimate<'_> {
         let written = if self.settings.is_compacted {
             0.0
         } else {
-            self.rate()
+            self.rate() * self.format.share
         }
         .max(self.usage.log_traffic.written_bytes);
         let early_deletion = ratio(written * class.minimum_days * DAY, self.projected().remote)

@@ -4,6 +4,7 @@ mod budget;
 mod cloud;
 mod error;
 mod estimate;
+mod format;
 mod history;
 mod prices;
 mod relay;
@@ -17,6 +18,8 @@ pub use budget::{Archive, CheckBudget, CheckSchedule, SCRUB_OBJECT_BYTES, SCRUB_
 #[doc(hidden)]
 pub use error::{CostQueryError, PriceError};
 pub use estimate::Dollars;
+#[doc(hidden)]
+pub use format::FormatUsage;
 pub use history::{Counter, RateHistory};
 pub use prices::{ClassPrices, PriceSheet};
 pub use relay::{RELAY_OBJECT_BYTES, RelayLeader, RelayUsage, TopicRelay};

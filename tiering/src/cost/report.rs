@@ -9,6 +9,7 @@ use strandline_types::is_internal_topic;
 use super::budget::{Archive, CheckBudget};
 use super::error::CostQueryError;
 use super::estimate::{Dollars, Estimate, GB, request_dollars};
+use super::format::{FormatEffect, conversion_note};
 use super::relay::{RelayEffect, RelayLoad};
 use super::settings::{CostSettings, WhatIf};
 use super::usage::{ClusterUsage, MeasuredUsage, TopicUsage};
@@ -57,6 +58,9 @@ pub struct CostReport {
     pub savings: Vec<Saving>,
     /// The reasons why the relay saves less than it could.
     pub relay_notes: Vec<String>,
+    /// The effects of a change of the format, and its costs that occur once.
+    #[doc(hidden)]
+    pub format_notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -100,6 +104,7 @@ impl CostReport {
             usage: cluster,
             checks,
             relay,
+            formats,
         } = measured;
         if let Some(topic) = topic.filter(|topic| is_internal_topic(topic) && !what_if.is_empty()) {
             return Err(CostQueryError::InternalTopic(topic.into()));
@@ -135,14 +140,31 @@ impl CostReport {
             (true, true) => load.measured(usage),
             (false, true) => load.predicted(usage),
         };
-        let own = estimates(cluster, checks, own_settings, |usage| {
+        let format = |usage: &TopicUsage, wants_parquet: Option<bool>| {
+            let wants_parquet = wants_parquet.filter(|_| is_changed(&usage.topic));
+            FormatEffect::of(formats.get(&usage.topic), wants_parquet)
+        };
+        let own_format = |usage: &TopicUsage| format(usage, None);
+        let own = estimates(cluster, checks, own_settings, own_format, |usage| {
             if relay.is_enabled(usage) {
                 load.measured(usage)
             } else {
                 RelayEffect::default()
             }
         });
-        let changed = estimates(cluster, checks, changed_settings.iter(), effect);
+        let new_format = |usage: &TopicUsage| format(usage, what_if.wants_parquet());
+        let changed = estimates(cluster, checks, changed_settings.iter(), new_format, effect);
+        let converted = cluster.topics.iter().filter(|one| is_changed(&one.topic));
+        let format_notes = converted.filter_map(|usage| {
+            let class = prices.class(usage.settings.storage_class.as_deref());
+            conversion_note(
+                usage,
+                formats.get(&usage.topic),
+                what_if.wants_parquet()?,
+                class,
+            )
+        });
+        let format_notes = format_notes.take(MAX_OBSTACLES).collect();
         let relayed = changed
             .iter()
             .filter(|one| is_reported(&one.usage.topic) && is_relayed(one.usage));
@@ -230,6 +252,7 @@ impl CostReport {
             failed_put_requests: cluster.failed_put_requests,
             savings,
             relay_notes,
+            format_notes,
         };
         if report.has_failing_uploads() {
             report.savings.clear();
@@ -270,6 +293,7 @@ fn estimates<'a>(
     cluster: &'a ClusterUsage,
     checks: &'a CheckBudget,
     settings: impl Iterator<Item = &'a CostSettings>,
+    format: impl Fn(&TopicUsage) -> FormatEffect,
     relay: impl Fn(&TopicUsage) -> RelayEffect,
 ) -> Vec<Estimate<'a>> {
     let topics = cluster
@@ -283,6 +307,7 @@ fn estimates<'a>(
             checks,
             others: Archive::default(),
             relay: relay(usage),
+            format: format(usage),
         });
     let mut topics: Vec<_> = topics.collect();
     let archive = |one: &Estimate<'_>| one.archive(one.next_month());

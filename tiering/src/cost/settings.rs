@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::config::quantity::parse_for_key;
 use strandline_metadata::config::{
-    BrokerConfig, RELAY_KEY, STORAGE_CLASS_KEY, TopicConfig, is_relayed, parse_storage_class,
-    storage_class, topic_def, topic_value,
+    BrokerConfig, FORMAT_KEY, RELAY_KEY, STORAGE_CLASS_KEY, TopicConfig, is_relayed,
+    parse_storage_class, remote_format, storage_class, topic_def, topic_value,
 };
 
 use super::error::CostQueryError;
@@ -94,6 +94,9 @@ impl CostSettings {
             }
             "remote.storage.enable" => self.is_tiered = switch()?,
             RELAY_KEY => drop(switch()?),
+            FORMAT_KEY => topic_def(key)
+                .map_or(Ok(()), |def| def.validate(value))
+                .map_err(CostQueryError::Rejected)?,
             STORAGE_CLASS_KEY | "storage.class" => {
                 self.storage_class = parse_storage_class(value, provider)
                     .map_err(CostQueryError::Rejected)?
@@ -133,6 +136,17 @@ impl WhatIf {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether the report needs samples that are encoded as Parquet.
+    #[doc(hidden)]
+    pub fn needs_samples(&self) -> bool {
+        self.wants_parquet() == Some(true)
+    }
+
+    pub(super) fn wants_parquet(&self) -> Option<bool> {
+        let has_key = self.0.contains_key(FORMAT_KEY);
+        has_key.then(|| remote_format(&self.0).is_parquet())
     }
 
     pub(super) fn relays(&self) -> Option<bool> {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::budget::CheckBudget;
+use super::format::FormatUsage;
 use super::prices::PriceSheet;
 use super::relay::RelayUsage;
 use super::settings::CostSettings;
@@ -21,6 +22,9 @@ pub struct MeasuredUsage {
     pub usage: ClusterUsage,
     pub checks: CheckBudget,
     pub relay: RelayUsage,
+    /// By topic.
+    #[doc(hidden)]
+    pub formats: BTreeMap<String, FormatUsage>,
 }
 
 /// A flattened field cannot read the numbers that are the keys of a map.
@@ -32,7 +36,9 @@ impl<'de> Deserialize<'de> for MeasuredUsage {
             .map(CheckBudget::deserialize)
             .transpose();
         let relay = value.get("relay").map(RelayUsage::deserialize).transpose();
+        let formats = value.get("formats").map(BTreeMap::deserialize).transpose();
         Ok(Self {
+            formats: formats.map_err(D::Error::custom)?.unwrap_or_default(),
             relay: relay.map_err(D::Error::custom)?.unwrap_or_default(),
             usage: ClusterUsage::deserialize(&value).map_err(D::Error::custom)?,
             checks: checks.map_err(D::Error::custom)?.unwrap_or_default(),

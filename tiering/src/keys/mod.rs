@@ -12,10 +12,11 @@ use uuid::Uuid;
 
 pub(crate) use point_key::PointKey;
 
-/// The folders of restore points, of their tail bundles, and of the relay's objects.
+/// The folders of restore points, of their tail bundles, of the relay's objects, and of table metadata.
 pub(crate) const POINTS: &str = "restore-points";
 pub(crate) const BUNDLES: &str = "bundles";
 pub(crate) const RELAY: &str = "relay";
+pub(crate) const TABLES: &str = "tables";
 
 /// The bucket's part that belongs to this cluster.
 ///

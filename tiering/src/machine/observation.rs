@@ -15,7 +15,7 @@ use super::takeover::start_after_disabling;
 use super::{Action, LogChange};
 use crate::bundle::BundleRules;
 use crate::lineage::{LocalLog, agreed_end_offset};
-use crate::planner::{CleaningProgress, LocalSegment, TierRules};
+use crate::planner::{CleaningProgress, LocalSegment, TierRules, bytes_from, distinct_bytes};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -132,6 +132,26 @@ impl Observation {
 
     pub(super) fn segments(&self) -> Vec<LocalSegment> {
         self.replica.sealed.iter().map(|s| s.segment).collect()
+    }
+
+    /// The bytes of the local log from `offset` on.
+    pub(super) fn local_bytes_from(&self, offset: Offset) -> u64 {
+        let replica = &self.replica;
+        let sealed = replica.sealed.iter().map(|sealed| sealed.segment);
+        let sealed = sealed.map(|s| bytes_from(s.bytes, s.base_offset..s.end_offset, offset));
+        let active = replica.active_base_offset..replica.end_offset;
+        let active_bytes = bytes_from(replica.active_bytes, active, offset);
+        sealed.fold(active_bytes, u64::saturating_add)
+    }
+
+    /// The bytes that count against `retention.bytes`.
+    #[doc(hidden)]
+    pub fn retained_bytes(&self) -> u64 {
+        let remote = self.remote();
+        let log_start = self.replica.log_start_offset;
+        let end = remote.covered_until(log_start);
+        let entries = remote.readable().take_while(|e| e.base_offset < end);
+        distinct_bytes(entries, log_start).saturating_add(self.local_bytes_from(end))
     }
 
     /// The end of the remote segments that have this log's history.

@@ -104,7 +104,7 @@ fn begin(
         progress.draft = Some(Draft {
             // The entry's sums are right; the page alone was lost.
             entry: RemoteLogSegmentMetadata {
-                id: new_id(ids),
+                id: new_id(ids).in_format(entry.id.format()),
                 broker_id: leader.0,
                 leader_epoch: leader.1,
                 event_timestamp_ms: now,

@@ -7,13 +7,15 @@ use strandline_types::{Offset, RemoteLogSegmentMetadata, RemoteLogSegmentState, 
 use super::uploads::Uploads;
 use super::{Action, LogChange, Observation, Plan, Progress, Role, StepError};
 use crate::manifest::Taken;
-use crate::planner::{TierRules, bytes_from, plan_local_retention, plan_total_retention};
+use crate::planner::{TierRules, plan_local_retention, plan_total_retention};
 use crate::reconciliation::Election;
 
 /// Segments that one decision takes out of a page.
 const TAKEN_AT_ONCE: usize = 256;
 /// No more segments leave their pages while the collector has this many of the partition to delete.
 const MAX_RELEASED: usize = 2 * TAKEN_AT_ONCE;
+/// Parquet files wait for the queries that may still read them.
+const MAX_RELEASED_PARQUET: usize = 16 * MAX_RELEASED;
 
 /// Raises the log start over the records that disabling has released. A controller below level 3 may have left readable entries.
 pub(super) fn disable(seen: &Observation, now: TimestampMs) -> Option<Action> {
@@ -68,7 +70,8 @@ fn release_from_page(
     let waiting = remote
         .segments()
         .filter(|e| !e.is_readable() && e.page().is_none() && !pins.holds_entry(e));
-    if waiting.count() >= MAX_RELEASED {
+    let (parquet, plain): (Vec<_>, Vec<_>) = waiting.partition(|e| e.id.format().is_parquet());
+    if plain.len() >= MAX_RELEASED || parquet.len() >= MAX_RELEASED_PARQUET {
         return Ok(None);
     }
     progress.pages.retain(|id, _| *id == entry.id);
@@ -150,11 +153,7 @@ pub(super) fn remote_start(
         .readable()
         .take_while(|e| e.base_offset < end)
         .collect();
-    let sealed = seen.replica.sealed.iter().map(|sealed| sealed.segment);
-    let uncopied = sealed.map(|s| bytes_from(s.bytes, s.base_offset..s.end_offset, end));
-    let active = seen.replica.active_base_offset..seen.replica.end_offset;
-    let active_bytes = bytes_from(seen.replica.active_bytes, active, end);
-    let local_bytes = uncopied.fold(active_bytes, u64::saturating_add);
+    let local_bytes = seen.local_bytes_from(end);
     let plan = plan_total_retention(&entries, local_bytes, log_start, &seen.rules, now);
     let mut positions = entries.iter().copied().enumerate();
     let Some((position, entry)) = positions.find(|(_, entry)| Some(entry.id) == plan.look_into)

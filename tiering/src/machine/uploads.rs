@@ -7,8 +7,8 @@ use rand::rngs::SmallRng;
 use strandline_metadata::controller::{TierAction, TierRequest};
 use strandline_metadata::features::LEVEL_3;
 use strandline_types::{
-    Contents, EpochStart, Extent, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata,
-    RemoteLogSegmentState, TimestampMs,
+    Contents, EpochStart, Extent, Offset, RemoteFormat, RemoteLogSegmentId,
+    RemoteLogSegmentMetadata, RemoteLogSegmentState, TimestampMs,
 };
 
 use super::{Action, Effect, Observation, Outcome, Plan, Sealed, StepError, Task, new_id};
@@ -137,7 +137,13 @@ impl Uploads {
             return Ok(None);
         }
         let sizes: Vec<_> = waiting.iter().map(|sealed| sealed.segment.bytes).collect();
+        // A disk that fills up cannot wait for the encoding. Such a segment is converted later.
+        let format = match seen.image.requested_upload(seen.partition) {
+            Some(_) => RemoteFormat::Segment,
+            None => seen.image.remote_format(seen.partition.topic_id),
+        };
         if seen.level() >= LEVEL_3
+            && !format.is_parquet()
             && self.queue.is_empty()
             && seen.bundling.is_some_and(|rules| rules.takes(&sizes))
         {
@@ -161,7 +167,7 @@ impl Uploads {
                 waiting.iter().take(count).map(request).collect(),
             )));
         }
-        let id = seen.image.next_segment_id(new_id(ids).0);
+        let id = seen.image.next_segment_id(new_id(ids).0).in_format(format);
         let entry = started(seen, sealed, id, now);
         if let Some(Action::Commit(command)) = seen.commit(TierAction::StartUpload(entry.clone())) {
             effects.push(Effect::Run(

@@ -179,8 +179,12 @@ pub fn entry_of(
 ) -> Option<RemoteLogSegmentMetadata> {
     let first = page.segments.first()?;
     let end_offset = page.segments.iter().map(|s| s.end_offset).max()?;
+    // The pages of a topic that has never had the format are not read for a conversion.
+    let mut formats = page.segments.iter().map(|segment| segment.id.format());
     let like = RemoteLogSegmentMetadata {
-        id,
+        id: formats
+            .find(|format| format.is_parquet())
+            .map_or(id, |format| id.in_format(format)),
         end_offset,
         broker_id,
         leader_epoch,

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::blocks::BLOCKS;
 use super::{SectionEntry, SectionKind, SideObject, section_table};
 use crate::{combine_crc32c, crc32c};
 
@@ -26,7 +27,7 @@ impl Head {
         let mut table = checked_table(front, wanted_crc)?;
         table.retain(|entry| {
             entry.kind <= SectionKind::ChunkChecksums as u32
-                || entry.kind == SectionKind::AbortedTransactions as u32
+                || [SectionKind::AbortedTransactions as u32, BLOCKS].contains(&entry.kind)
         });
         match table.last()?.range.end {
             end if end > front.len() => Some(Self::Short(end as u64)),

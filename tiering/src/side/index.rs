@@ -25,8 +25,11 @@ pub(crate) struct SegmentIndex {
     pub chunk_bytes: u64,
     checksums: Vec<u32>,
     is_whole: bool,
-    /// The relative last offset and the position of some batches.
+    /// The relative last offset and the position of some batches. For a Parquet file, the relative base
+    /// offset and the position of every block.
     entries: Vec<(u32, u32)>,
+    /// For each entry of a Parquet file, the memory of the block after its decoding.
+    decoded_bytes: Option<Vec<u32>>,
     pub aborted_transactions: Bytes,
 }
 
@@ -91,12 +94,22 @@ impl SegmentIndex {
                 entries.push((u32_at(entry, 0), position));
             }
         }
+        let decoded_bytes = side.parquet_summary().map(|summary| {
+            let blocks = summary.blocks.iter();
+            let narrow = |value: i64| u32::try_from(value).unwrap_or(u32::MAX);
+            entries = Vec::from_iter(blocks.clone().map(|block| {
+                let relative = block.base_offset.saturating_sub(segment.base_offset);
+                (narrow(relative), narrow(block.position as i64))
+            }));
+            blocks.map(|block| block.decoded_bytes).collect()
+        });
         entries.shrink_to_fit();
         let whole = ChunkRange::whole(segment);
         Self {
             base_offset: segment.base_offset,
             log_bytes,
             entries,
+            decoded_bytes,
             is_whole: whole.is_some(),
             chunk_bytes: whole.as_ref().map_or(side.chunk_bytes, ChunkRange::bytes),
             checksums: whole.map_or_else(|| side.chunk_checksums.clone(), |whole| vec![whole.crc]),
@@ -110,7 +123,7 @@ impl SegmentIndex {
     }
 
     pub fn weight(&self) -> usize {
-        self.entries.len() * 8
+        self.entries.len() * if self.is_parquet() { 12 } else { 8 }
             + self.checksums.len() * 4
             + self.aborted_transactions.len()
             + super::CACHE_ENTRY_BYTES
@@ -143,7 +156,44 @@ impl SegmentIndex {
             .entries
             .partition_point(|entry| i64::from(entry.0) <= relative);
         let start = after.checked_sub(1).map_or(0, |entry| self.position(entry));
+        if self.is_parquet() {
+            return start..self.position(after.max(1));
+        }
         start..self.position(after + usize::from(relative > 0))
+    }
+
+    pub fn is_parquet(&self) -> bool {
+        self.decoded_bytes.is_some()
+    }
+
+    /// The end and the decoded memory of each block that begins within `positions`. A plain segment has none.
+    fn blocks(&self, positions: Range<u64>) -> impl Iterator<Item = (u64, u64)> {
+        let [first, end] = [positions.start, positions.end].map(|position| {
+            self.entries
+                .partition_point(|entry| u64::from(entry.1) < position)
+        });
+        let sizes = self.decoded_bytes.as_ref();
+        let sizes = sizes.and_then(|all| all.get(first..end));
+        (first + 1..)
+            .zip(sizes.unwrap_or_default())
+            .map(|(next, bytes)| (self.position(next), u64::from(*bytes)))
+    }
+
+    /// The memory that the blocks which begin within `positions` need beside their chunks.
+    pub fn decoded_bytes(&self, positions: Range<u64>) -> u64 {
+        self.blocks(positions).map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The end of the first blocks within `positions` that fit into `memory_bytes` with their chunks.
+    pub fn end_of_fitting_blocks(&self, positions: Range<u64>, memory_bytes: u64) -> u64 {
+        let start = positions.start;
+        // The first and the last chunk reach beyond the blocks.
+        let mut needed_bytes = self.log_bytes.min(2 * self.chunk_bytes);
+        let fitting = self.blocks(positions).take_while(|(end, decoded_bytes)| {
+            needed_bytes += decoded_bytes;
+            needed_bytes + end.saturating_sub(start) <= memory_bytes
+        });
+        fitting.last().map_or(start, |(end, _)| end)
     }
 
     /// The start of the first known batch behind `position`, or the end of the segment.

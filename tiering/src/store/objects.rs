@@ -64,6 +64,19 @@ impl RemoteStore {
         Ok((store, store.keys.object(&object.key)))
     }
 
+    /// The URL by which other programs read the object with this key.
+    pub(crate) fn url_of(&self, key: &str) -> String {
+        let path = self.keys.object(key);
+        if let Some(directory) = &self.directory {
+            let absolute = std::path::absolute(directory);
+            let directory = absolute.as_deref().unwrap_or(directory);
+            return format!("file://{}", directory.join(path.as_ref()).display());
+        }
+        let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
+        let bucket = rest.split('/').next().unwrap_or_default();
+        format!("{scheme}://{bucket}/{path}")
+    }
+
     pub(crate) fn store_of(&self, object: &ObjectName) -> Result<&Self, LocateError> {
         let store = self
             .named(object.store.as_deref())

@@ -2,6 +2,7 @@
 //!
 //! Every batch's own CRC is checked while the file is read, so corrupt local data is never copied.
 //! The log object is one PUT, or a multipart upload above [`PART_BYTES`]; the side object follows.
+//! A Parquet file is encoded on the way ([`encoding`]), so an upload needs no space on a disk.
 //!
 //! Crash consistency: the quorum knows `CopySegmentStarted` before the first byte moves. A crash before the log object
 //! is complete leaves an unfinished multipart upload; after it, one or two objects that no finished record names: the next
@@ -11,6 +12,7 @@
 //!
 //! The store's word is not enough: what was sent is looked at ([`proving`]) before the caller commits the copy.
 
+mod encoding;
 mod memory;
 mod named;
 mod options;
@@ -34,15 +36,23 @@ use tokio_util::sync::CancellationToken;
 use crate::side::{SectionKind, SideBuilder};
 use crate::store::{COMPLETION, Caller, Proof, RemoteStore, describe, is_unknown_upload};
 use crate::throttle::Throttle;
+#[doc(hidden)]
+pub use encoding::{Encoders, Encoding, EncodingStats, ValueDecoder};
 pub use memory::{CopyMemory, MemoryReservation};
 pub(crate) use options::LogOptions;
-use source::{LogDone, LogSource, on_blocking_thread};
+#[doc(hidden)]
+pub use source::check_stored;
+use source::{Coding, LogDone, LogSource, on_blocking_thread};
 use verification::prove;
 
 pub use crate::released::Room;
 
 /// Size of a part: above S3's minimum of 5 MiB, and large enough that a GiB costs 43 requests (41 parts, create, complete) and one for the side object.
 pub const PART_BYTES: usize = 24 << 20;
+
+/// A chunk of a Parquet file has the configured size divided by this, and so about as many records
+/// as the chunk of a plain segment.
+const PARQUET_CHUNK_DIVISOR: u32 = 4;
 
 /// The files of a sealed segment that are copied as they are.
 #[derive(Clone, Debug)]
@@ -162,28 +172,36 @@ impl Uploader {
         check: Box<dyn SegmentCheck>,
         topic: Option<&str>,
     ) -> Result<RemoteLogSegmentMetadata, UploadError> {
+        self.upload_encoded(started, files, check, topic, None)
+            .await
+    }
+
+    /// As [`Uploader::upload_named`]. A segment whose id has a Parquet format needs an `encoding`.
+    #[doc(hidden)]
+    pub async fn upload_encoded(
+        &self,
+        started: &RemoteLogSegmentMetadata,
+        files: &SegmentFiles,
+        check: Box<dyn SegmentCheck>,
+        topic: Option<&str>,
+        encoding: Option<Box<Encoding>>,
+    ) -> Result<RemoteLogSegmentMetadata, UploadError> {
         let store = self.destination()?;
         let (client, proof) = store.copies.client();
-        let source = LogSource::open(&files.log, self.chunk_bytes, check).await?;
+        let coding = encoding.map_or(Coding::Plain, Coding::Parquet);
+        let chunk_bytes = self.chunk_bytes_of(started);
+        let source = LogSource::open(&files.log, coding, chunk_bytes, check).await?;
         let log_key = store.keys.object(&started.key(ObjectKind::Log));
-        let log = self.upload_log((client, proof), &log_key, source).await?;
+        let mut log = self.upload_log((client, proof), &log_key, source).await?;
+        log.index_blocks(started.base_offset);
         let proved = prove(store, &log_key, (log.bytes, log.crc32c), proof);
         self.until_stop(proved).await?;
         let mut finished = self.finished(started, &log.walked, (log.bytes, log.crc32c));
         let building = {
             let files = files.clone();
             let described = files.describes_itself.then(|| finished.clone());
-            let chunk_bytes = self.chunk_bytes;
             let topic = topic.map(str::to_owned);
-            move || {
-                build_side(
-                    &files,
-                    &log.walked,
-                    (chunk_bytes, &log.chunk_checksums),
-                    described.as_ref(),
-                    topic.as_deref(),
-                )
-            }
+            move || build_side(&files, &log, described.as_ref(), topic.as_deref())
         };
         let side = on_blocking_thread(&files.log, building).await?.build();
         let written = self.upload_whole(started, ObjectKind::Side, side).await?;
@@ -253,6 +271,14 @@ impl Uploader {
         }
     }
 
+    fn chunk_bytes_of(&self, segment: &RemoteLogSegmentMetadata) -> u32 {
+        if segment.id.format().is_parquet() {
+            self.chunk_bytes.div_ceil(PARQUET_CHUNK_DIVISOR)
+        } else {
+            self.chunk_bytes
+        }
+    }
+
     fn own_extent(&self, length: u64, crc32c: u32) -> Extent {
         Extent {
             store: self.store_id.clone(),
@@ -280,10 +306,12 @@ impl Uploader {
         mut source: LogSource,
     ) -> Result<LogDone, UploadError> {
         source.part_bytes = self.store.log_options.part_bytes;
-        if source.length <= source.part_bytes {
+        let source = self.until_stop(Box::pin(source.prepare_part())).await?;
+        if source.is_last_part() {
             let sent = async {
-                self.throttle.acquire(source.length).await;
-                let _reservation = self.memory.reserve(source.length).await;
+                let bytes = source.next_part_bytes();
+                self.throttle.acquire(bytes).await;
+                let _reservation = self.memory.reserve(bytes).await;
                 let (source, part) = source.next_part().await?;
                 put(client, key, part, self.log_attributes(proof)).await?;
                 source.finish()
@@ -323,8 +351,9 @@ impl Uploader {
             }
         };
         while !source.is_done() {
-            let bytes = source.next_part_bytes();
             let read = async {
+                let source = Box::pin(source.prepare_part()).await?;
+                let bytes = source.next_part_bytes();
                 self.throttle.acquire(bytes).await;
                 // A copy that waits here has a part on its way, which will be over: there is no circle.
                 let reservation = self.memory.reserve(bytes).await;
@@ -334,6 +363,7 @@ impl Uploader {
             sent?;
             let ((after, part), reservation) = read?;
             source = after;
+            let bytes = part.len() as u64;
             let part = upload.put_part(PutPayload::from_bytes(part));
             in_flight = Some((part, bytes, reservation));
         }
@@ -425,8 +455,7 @@ async fn within<T>(
 
 fn build_side(
     files: &SegmentFiles,
-    walked: &Walked,
-    (chunk_bytes, checksums): (u32, &[u32]),
+    log: &LogDone,
     described: Option<&RemoteLogSegmentMetadata>,
     topic: Option<&str>,
 ) -> Result<SideBuilder, UploadError> {
@@ -443,8 +472,9 @@ fn build_side(
             Ok(Vec::new())
         }
     };
-    let mut chunks = chunk_bytes.to_be_bytes().to_vec();
-    chunks.extend(checksums.iter().flat_map(|crc| crc.to_be_bytes()));
+    let walked = &log.walked;
+    let mut chunks = log.chunk_bytes.to_be_bytes().to_vec();
+    chunks.extend(log.chunk_checksums.iter().flat_map(|crc| crc.to_be_bytes()));
     let sections = SideBuilder::default()
         .section(SectionKind::OffsetIndex, walked.offset_index.clone())
         .section(SectionKind::TimeIndex, walked.time_index.clone())
@@ -466,6 +496,10 @@ fn build_side(
     } else {
         let aborted = files.aborted_transactions.clone();
         sections.section(SectionKind::AbortedTransactions, aborted)
+    };
+    let sections = match &log.summary {
+        Some(summary) => sections.blocks(summary),
+        None => sections,
     };
     let sections = match &walked.keys {
         Some(keys) => sections.section(SectionKind::Keys, keys.clone()),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use object_store::Attributes;
 use strandline_types::{ObjectName, RemoteLogSegmentMetadata};
 
-use super::source::LogSource;
+use super::source::{Coding, LogDone, LogSource};
 use super::verification::prove;
 use super::{SegmentCheck, SegmentFiles, UploadError, Uploader, build_side, put};
 use crate::chunk_checksums::ChunkChecksums;
@@ -38,7 +38,7 @@ impl Uploader {
         .await
     }
 
-    /// The same for a file of record batches, of any size.
+    /// The same for a file with a log object of either format, of any size.
     pub async fn upload_file(
         &self,
         object: &ObjectName,
@@ -48,13 +48,9 @@ impl Uploader {
         let store = self.store_named(object.store.as_deref())?;
         let (client, proof) = store.copies.client();
         let key = store.keys.object(&object.key);
-        let log = self
-            .upload_log(
-                (client, proof),
-                &key,
-                LogSource::open(file, self.chunk_bytes, check).await?,
-            )
-            .await?;
+        let coding = Coding::Stored(Box::default());
+        let source = LogSource::open(file, coding, self.chunk_bytes, check).await?;
+        let log = self.upload_log((client, proof), &key, source).await?;
         self.until_stop(prove(store, &key, (log.bytes, log.crc32c), proof))
             .await
     }
@@ -67,24 +63,21 @@ impl Uploader {
         check: Box<dyn SegmentCheck>,
         topic: Option<&str>,
     ) -> Result<SideBuilder, UploadError> {
-        let mut source = LogSource::open(&files.log, self.chunk_bytes, check).await?;
+        let coding = Coding::Stored(Box::default());
+        let chunk_bytes = self.chunk_bytes_of(segment);
+        let mut source = LogSource::open(&files.log, coding, chunk_bytes, check).await?;
         while !source.is_done() {
             let _reservation = self.memory.reserve(source.next_part_bytes()).await;
             (source, _) = source.next_part().await?;
         }
-        let log = source.finish()?;
+        let mut log = source.finish()?;
+        log.index_blocks(segment.base_offset);
         let described = RemoteLogSegmentMetadata {
             segment_leader_epochs: log.walked.segment_leader_epochs.clone(),
             max_timestamp_ms: log.walked.max_timestamp_ms,
             ..segment.clone()
         };
-        build_side(
-            files,
-            &log.walked,
-            (self.chunk_bytes, &log.chunk_checksums),
-            Some(&described),
-            topic,
-        )
+        build_side(files, &log, Some(&described), topic)
     }
 
     /// Checks a segment that is in memory. Returns the entry and the side object that a plain upload would give it.
@@ -107,14 +100,16 @@ impl Uploader {
                 })?;
         let mut chunks = ChunkChecksums::new(self.chunk_bytes);
         chunks.update(log);
-        let entry = self.finished(started, &walked, (log.len() as u64, crc32c(log)));
-        let side = build_side(
-            files,
-            &walked,
-            (self.chunk_bytes, &chunks.finish()),
-            Some(&entry),
-            topic,
-        )?;
+        let done = LogDone {
+            bytes: log.len() as u64,
+            crc32c: crc32c(log),
+            chunk_bytes: self.chunk_bytes,
+            chunk_checksums: chunks.finish(),
+            walked,
+            summary: None,
+        };
+        let entry = self.finished(started, &done.walked, (done.bytes, done.crc32c));
+        let side = build_side(files, &done, Some(&entry), topic)?;
         Ok((entry, side.build()))
     }
 

@@ -65,6 +65,9 @@ pub enum RegistryRequest {
     /// The groups of other registries that the receiver coordinates.
     #[n(4)]
     OtherRegistries,
+    /// A `GET` of the REST API that a broker needs for a table. No ACLs apply.
+    #[n(5)]
+    Lookup(#[n(0)] String),
 }
 
 impl RegistryRequest {

@@ -51,10 +51,17 @@ pub(crate) async fn serve_encoded(handler: &RequestHandler, peer: Peer, frame: &
         }) => {
             let change = may_change.then(|| format!("{method} {target}"));
             match Request::new(&method, &target, body.into()) {
-                Ok(request) => serve_api(handler, &call, &peer, change.as_deref(), request).await,
+                Ok(request) => {
+                    let access = || UserAccess(handler.rights(&peer, ApiKey::Metadata.into(), 0));
+                    serve_api(access, &call, &peer, change.as_deref(), request).await
+                }
                 Err(error) => Err(error.into()),
             }
         }
+        Ok(RegistryRequest::Lookup(target)) => match Request::new("GET", &target, Vec::new()) {
+            Ok(request) => serve_api(|| UserAccess(None), &call, &peer, None, request).await,
+            Err(error) => Err(error.into()),
+        },
         Ok(RegistryRequest::Status) => ownership::status(&call).await,
         Ok(RegistryRequest::Adopt) => ownership::adopt(handler, &call, &peer).await,
         Ok(RegistryRequest::Release) => ownership::release(&call).await,
@@ -66,7 +73,7 @@ pub(crate) async fn serve_encoded(handler: &RequestHandler, peer: Peer, frame: &
 
 /// `change_name` is for the audit log. Without it, the request may change nothing.
 async fn serve_api(
-    handler: &RequestHandler,
+    access_now: impl Fn() -> UserAccess,
     call: &Call,
     peer: &Peer,
     change_name: Option<&str>,
@@ -87,12 +94,12 @@ async fn serve_api(
             Some(confirm(call, leadership.as_ref()).await)
         };
         let is_confirmed = doubt.transpose()?.is_some();
-        let access = UserAccess(handler.rights(peer, ApiKey::Metadata.into(), 0));
+        let access = access_now();
         let registry = snapshot(call, leadership.as_ref()).await?;
         let decided = match decide(call, &user, &request, registry, access).await? {
             Err(error) if !is_confirmed && matches!(error.status(), 403 | 404) => {
                 confirm(call, leadership.as_ref()).await?;
-                let access = UserAccess(handler.rights(peer, ApiKey::Metadata.into(), 0));
+                let access = access_now();
                 let registry = snapshot(call, leadership.as_ref()).await?;
                 decide(call, &user, &request, registry, access).await?
             }

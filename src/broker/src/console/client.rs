@@ -93,7 +93,7 @@ impl UserClient {
     }
 
     /// For a resource that the user has named. The audit log gets the decision.
-    pub(super) fn require(
+    pub fn require(
         &self,
         operation: AclOperation,
         resource: Resource<'_>,

@@ -26,7 +26,7 @@ mod warnings;
 
 pub(crate) use client::UserClient;
 pub(crate) use error::ConsoleError;
-pub(crate) use registry::{RegistrySettings, SchemaCache};
+pub(crate) use registry::{RegistrySettings, SchemaCache, value_decoders};
 #[doc(hidden)]
 pub use savings::is_worth_advice;
 

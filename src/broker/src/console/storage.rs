@@ -14,6 +14,7 @@ use strandline_types::is_internal_topic;
 use super::denials::NO_TIERED_STORAGE;
 use super::page::{name_filter, page_of};
 use super::{ConsoleError, NoParameters, Reply, UserClient, is_worth_advice};
+use strandline_remote::usage::{add_samples, measure};
 use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError};
 
 #[derive(Default, Deserialize)]
@@ -37,13 +38,13 @@ pub(crate) struct PointQuery {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct DeletionQuery {
+pub(crate) struct TopicQuery {
     topic: String,
 }
 
 impl UserClient {
     /// The time of the restore point from which the topic could be undeleted, if there is one.
-    pub async fn preview_deletion(self, query: DeletionQuery) -> Reply {
+    pub async fn preview_deletion(self, query: TopicQuery) -> Reply {
         let topic = self.topic(&query.topic)?;
         let newest = self
             .image()
@@ -67,10 +68,16 @@ impl UserClient {
         let what_if = what_if.transpose().map_err(invalid)?;
         let listeners = &self.services().listeners;
         let address = listeners.address_for_clients().unwrap_or_default();
+        let needs_samples = what_if.as_ref().is_some_and(WhatIf::needs_samples);
+        let topic = query.topic.clone();
         let measuring = on_store(self.recovery(Describe)?, |recovery| async move {
             let prices = PriceSheet::load(&recovery.node.config())
                 .map_err(|error| RecoveryError::Unavailable(error.to_string()))?;
-            Ok(strandline_remote::usage::measure(&recovery, prices, address).await)
+            let mut measured = measure(&recovery, prices, address).await;
+            if needs_samples {
+                add_samples(&recovery, &mut measured, topic.as_deref()).await;
+            }
+            Ok(measured)
         });
         let mut measured = measuring.await?;
         measured
@@ -109,6 +116,22 @@ impl UserClient {
             "without_tiering": without_tiering,
             "paging": paging,
         }))
+    }
+
+    /// `null` for a topic that has no table and no Parquet files.
+    pub async fn describe_table(self, query: TopicQuery) -> Reply {
+        let name = self.topic(&query.topic)?.name.clone();
+        let Some(recovery) = &self.services().recovery else {
+            return Ok(json!(null));
+        };
+        let image = self.image();
+        let reading = on_store(recovery, |recovery| async move {
+            Ok(recovery
+                .tier
+                .table_statuses(&image, |one| *one == *name)
+                .await)
+        });
+        Ok(json!(reading.await?.first()))
     }
 
     pub async fn list_restore_points(self, _: NoParameters) -> Reply {

@@ -30,6 +30,7 @@ use super::metadata_publisher::MetadataPublisher;
 use super::start_error::StartError;
 use crate::admin::http::Pages;
 use crate::admin::{Observed, write_audit};
+use crate::console::value_decoders;
 use crate::network::endpoints::try_bind;
 use crate::network::{Reconfigurer, SocketServer};
 use crate::pools::pools;
@@ -51,9 +52,10 @@ use strandline_remote::Recovery;
 use strandline_remote::SegmentRepairer;
 use strandline_remote::relay::Relay;
 use strandline_remote::{
-    BackgroundScrub, CacheReserve, GarbageCollection, OrphanCount, PointExpiry, Reconciler,
-    RemoteCompaction, RemoteLogManager, ReplicaBootstrap, RestorePoints, RestoreProgress,
-    SegmentMerging, TailRestorer, Tier, UsageHistory, take_over_partitions,
+    BackgroundScrub, CacheReserve, FormatConversion, GarbageCollection, OrphanCount, PointExpiry,
+    Reconciler, RemoteCompaction, RemoteLogManager, ReplicaBootstrap, RestorePoints,
+    RestoreProgress, SegmentMerging, TablePublishing, TailRestorer, Tier, UsageHistory,
+    take_over_partitions,
 };
 
 /// The results of the steps of a start that may wait.
@@ -336,7 +338,9 @@ impl Components {
                 self.cleaner.clone(),
                 tier.clone(),
             );
-            let manager = Arc::new(manager.with_peers(broker.connections.clone()));
+            let manager = manager.with_peers(broker.connections.clone());
+            let manager =
+                Arc::new(manager.with_value_decoders(value_decoders(self.handler.clone())));
             tasks.spawn(RemoteLogManager::TASK, |stop| manager.clone().run(stop));
             tasks.spawn("restore-fence", |stop| recovery.clone().run(stop));
             if let Some(relay) = &broker.relay {
@@ -346,6 +350,8 @@ impl Components {
             tasks.schedule(node, RestoreProgress::new(recovery.clone()));
             tasks.schedule(node, RemoteCompaction::new(manager.clone()));
             tasks.schedule(node, SegmentMerging::new(manager.clone()));
+            tasks.schedule(node, FormatConversion::new(manager.clone()));
+            tasks.schedule(node, TablePublishing::new(node.clone(), tier.clone()));
             tasks.schedule(node, GarbageCollection::new(manager));
             tasks.schedule(node, PointExpiry::new(recovery.clone()));
             tasks.schedule(node, OrphanCount::new(recovery.clone()));

@@ -19,7 +19,7 @@ pub struct TierCost {
     topic: Option<String>,
     /// Price other settings, and change nothing: retention.ms, retention.bytes, local.retention.ms,
     /// local.retention.bytes, segment.ms, segment.bytes, remote.storage.enable, strandline.relay.enable,
-    /// strandline.remote.storage.class.
+    /// strandline.remote.format, strandline.remote.storage.class.
     #[arg(long, value_name = "KEY=VALUE,…", value_parser = WhatIf::from_pairs)]
     what_if: Option<WhatIf>,
     /// A JSON file whose entries replace those of the broker's price sheet.
@@ -33,7 +33,18 @@ pub struct TierCost {
 }
 
 pub async fn run(arguments: TierCost) -> Result<(), String> {
-    let measured = measure(&arguments.pages).await;
+    let mut query = Vec::new();
+    if arguments
+        .what_if
+        .as_ref()
+        .is_some_and(WhatIf::needs_samples)
+    {
+        query = vec![
+            ("sample", Some("true")),
+            ("topic", arguments.topic.as_deref()),
+        ];
+    }
+    let measured = measure(&arguments.pages, &query).await;
     let mut measured = measured.map_err(|errors| errors.join("; "))?;
     if let Some(path) = &arguments.prices {
         let prices = measured.usage.prices.overridden_by(path);
@@ -49,10 +60,13 @@ pub async fn run(arguments: TierCost) -> Result<(), String> {
 }
 
 /// Asks the first broker that responds. Fails with the error of each.
-async fn measure(pages: &Pages) -> Result<MeasuredUsage, Vec<String>> {
+async fn measure(
+    pages: &Pages,
+    query: &[(&str, Option<&str>)],
+) -> Result<MeasuredUsage, Vec<String>> {
     let mut errors = Vec::new();
     for address in std::iter::once(pages.first_address()).chain(pages.addresses().skip(1)) {
-        match pages.call_at(address, "GET", "/tier/usage", &[]).await {
+        match pages.call_at(address, "GET", "/tier/usage", query).await {
             Err(error) => errors.push(error),
             Ok(usage) => return Ok(usage),
         }
@@ -107,6 +121,9 @@ fn print_report(report: &CostReport) {
         .relay_notes
         .iter()
         .for_each(|note| println!("warning: {note}"));
+    for note in &report.format_notes {
+        println!("note: {note}.");
+    }
     let savings = report.savings.iter().filter(|one| is_worth_advice(one));
     let savings: Vec<_> = savings.collect();
     if !report.what_if.is_empty() {

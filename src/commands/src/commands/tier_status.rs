@@ -2,6 +2,7 @@
 
 pub(crate) mod screen;
 mod summary;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -85,10 +86,19 @@ async fn report(
         .unreported
         .retain(|name, _| topic.is_none_or(|topic| name == topic));
     status.partitions = merged(status.partitions, topic);
+    let tables = if json {
+        Vec::new()
+    } else {
+        tables::read(pages, topic, &mut status.warnings).await
+    };
     let is_short = topic.is_some() && status.partitions.len() <= SCREEN_PARTITIONS;
     if detail == Detail::Summary && !json && !is_short {
         let faults = store_faults(pages, &mut status.warnings).await;
-        println!("{}", summary(&status, &faults, now_ms()).join("\n"));
+        let mut lines = summary(&status, &faults, now_ms());
+        // The verdict stays last.
+        let verdict = lines.pop();
+        lines.extend(tables::totals(&tables).into_iter().chain(verdict));
+        println!("{}", lines.join("\n"));
         return Ok(());
     }
     status
@@ -112,6 +122,9 @@ async fn report(
         println!("{text}");
     } else {
         print!("{}", table(&partitions, now_ms()));
+        for line in tables::details(&tables, now_ms()) {
+            println!("{line}");
+        }
         status
             .evictions
             .iter()

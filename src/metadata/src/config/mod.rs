@@ -14,6 +14,7 @@ mod protection;
 pub mod quantity;
 mod ranges;
 mod relay;
+mod remote_format;
 mod storage_class;
 mod topic;
 mod without_effect;
@@ -35,6 +36,8 @@ pub use listener_key::{broker_or_listener_def, without_listener};
 pub use offset_reset::{OffsetReset, parse_duration};
 pub use protection::reason_without_protection;
 pub use relay::{RELAY_KEY, is_relayed};
+#[doc(hidden)]
+pub use remote_format::{FORMAT_KEY, TABLE_JSON_KEY, remote_format};
 pub use storage_class::{
     STORAGE_CLASS_KEY, parse_storage_class, storage_class, storage_classes, upload_store_setting,
     upload_store_url,

@@ -7,6 +7,7 @@ use strandline_types::BrokerId;
 use super::def::{ConfigType, topic_def};
 use super::layers::{BrokerConfig, topic_value};
 use super::relay::{RELAY_KEY, is_relayed};
+use super::remote_format::reason_without_table;
 use super::storage_class::{STORAGE_CLASS_KEY, parse_storage_class, upload_store_url};
 
 /// Gives a topic its cold tier.
@@ -211,6 +212,9 @@ pub fn validate_topic_configs(
         ));
     }
     let config = TopicConfig::resolve(overrides, broker);
+    if let Some(reason) = reason_without_table(overrides, before, config.remote_storage_enable) {
+        return Err(reason);
+    }
     let was_remote =
         before.is_some_and(|before| TopicConfig::resolve(before, broker).remote_storage_enable);
     if config.remote_storage_enable {

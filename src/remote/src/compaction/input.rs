@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use strandline_log::{AbortedTransaction, decode_transaction_index};
+use strandline_table::LogDecoder;
 use strandline_tiering::compaction::Survey;
 use strandline_tiering::governor::Way;
 use strandline_tiering::side::{
@@ -47,8 +48,7 @@ impl<'a> Input<'a> {
         };
         let index = side.section(SectionKind::AbortedTransactions);
         let Some(aborted) = decode_transaction_index(&index.unwrap_or_default()) else {
-            let reason = "the list of aborted transactions is unreadable";
-            return Err(RemoteLogError::Corrupt(entry.id, reason.into()));
+            return Err(RemoteLogError::unknown_aborts(entry.id));
         };
         Ok(Self {
             rewriter,
@@ -173,8 +173,9 @@ impl<'a> Input<'a> {
         }
         let tier = &self.rewriter.manager.tier;
         let chunk_bytes = self.side.chunk_bytes as usize;
-        // The buffer has the front of a batch, and then `filled` bytes of the next chunk.
-        let mut buffer = Vec::new();
+        let mut decoder = LogDecoder::default();
+        // The front of a batch whose end is in the next chunk.
+        let mut batches = Vec::new();
         let mut filled = 0;
         let mut crc = 0;
         let mut chunk = 0;
@@ -186,7 +187,7 @@ impl<'a> Input<'a> {
                 && let Some(run) = stream.read(chunk_bytes - filled).await?
             {
                 tier.governor.pass(Way::FromBucket, run.len()).await;
-                buffer.extend_from_slice(&run);
+                decoder.push(&run);
                 filled += run.len();
                 crc = crc32c::crc32c_append(crc, &run);
                 left = left.saturating_sub(run.len() as u64);
@@ -196,13 +197,19 @@ impl<'a> Input<'a> {
                 if self.side.chunk_checksum(chunk) != Some(crc) {
                     return Err(self.corrupt(format!("chunk {chunk} has another checksum")));
                 }
-                let used = block_in_place(|| self.visit_batches(&buffer, &mut visit))?;
-                buffer.drain(..used);
+                block_in_place(|| {
+                    while let Some(bytes) = decoder.next_bytes().map_err(|e| self.corrupt(e))? {
+                        batches.extend_from_slice(&bytes);
+                        let used = self.visit_batches(&batches, &mut visit)?;
+                        batches.drain(..used);
+                    }
+                    Ok::<_, RemoteLogError>(())
+                })?;
                 self.pace(filled).await?;
                 (filled, crc, chunk) = (0, 0, chunk + 1);
             }
         }
-        ensure(buffer.is_empty(), incomplete())
+        ensure(batches.is_empty() && decoder.finish().is_ok(), incomplete())
     }
 
     /// Returns the bytes of the whole batches.

@@ -19,9 +19,10 @@ use strandline_tiering::restore_point::ObjectError;
 use strandline_types::{RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use tokio::task::block_in_place;
 
+use super::output::Rewrite;
 use super::staging::{StagedInputs, place_of};
 use super::{Failures, Rewriter};
-use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, ensure, member_id};
+use crate::{RemoteLogError, RemoteLogManager, ScratchUse, SegmentBundleWriter, member_id};
 
 /// Partitions whose inputs are read at the same time.
 const CONCURRENCY: usize = 8;
@@ -206,15 +207,8 @@ impl RemoteLogManager {
 }
 
 impl Rewriter<'_> {
-    fn check_inputs(&self, merge: &Merge) -> Result<(), RemoteLogError> {
-        let log = self.log();
-        let mut inputs = merge.inputs.iter();
-        let are_current = inputs.all(|input| log.get(input.base_offset, input.id) == Some(input));
-        ensure(are_current, RemoteLogError::Overtaken)
-    }
-
     fn merge_failed(&self, merge: &Merge, error: RemoteLogError, failures: &mut Failures) {
-        failures.note(self, self.check_inputs(merge).and(Err(error)));
+        failures.note(self, self.check_inputs(&merge.inputs).and(Err(error)));
     }
 
     /// The entry, the log object and the side object.
@@ -223,10 +217,10 @@ impl Rewriter<'_> {
         merge: &Merge,
         id: RemoteLogSegmentId,
     ) -> Result<(RemoteLogSegmentMetadata, Vec<u8>, Bytes), RemoteLogError> {
-        self.check_inputs(merge)?;
+        self.check_inputs(&merge.inputs)?;
         let tier = &self.manager.tier;
         let mut log = Vec::with_capacity(merge.bytes as usize);
-        let written = self.write_batches(&merge.inputs, None, &mut log).await?;
+        let written = self.write_batches(&merge.inputs, 0, None, &mut log).await?;
         let (started, files, check) = self.describe_output(&merge.inputs, id, written)?;
         let (entry, side) = block_in_place(|| {
             tier.uploader
@@ -239,8 +233,8 @@ impl Rewriter<'_> {
 
     async fn merge_into_segment(&self, merge: &Merge) -> Result<(), RemoteLogError> {
         let _claim = self.manager.rewriting.claim(&self.partition)?;
-        self.check_inputs(merge)?;
-        let output = self.upload_output(&merge.inputs, None).await?;
+        self.check_inputs(&merge.inputs)?;
+        let output = self.upload_output(&merge.inputs, Rewrite::Merge).await?;
         let merged_bytes = &self.manager.tier.rewrites.merged_bytes;
         merged_bytes.fetch_add(output.log_bytes(), Ordering::Relaxed);
         self.commit(TierAction::Replace(Replacement::of(&merge.inputs, output)))

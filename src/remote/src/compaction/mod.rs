@@ -1,5 +1,5 @@
-//! A leader's rewrites of remote segments: compaction (ADR 68), and merges of bundled segments (ADR 69).
-//! The decisions are in `tiering::compaction` and `tiering::bundle`.
+//! A leader's rewrites of remote segments: compaction (ADR 68), merges of bundled segments (ADR 69),
+//! and conversions (ADR 92). The decisions are in `tiering::{compaction, bundle, conversion}`.
 //!
 //! | last step before a crash | left behind | who repairs |
 //! |---|---|---|
@@ -8,6 +8,7 @@
 //! | some outputs committed | a log whose front is compacted | the next round |
 //! | round committed | released inputs | the garbage collector |
 
+pub(crate) mod conversion;
 mod input;
 pub(crate) mod merging;
 mod output;
@@ -27,7 +28,7 @@ use strandline_node::tasks::Incomplete;
 use strandline_node::telemetry::log_limit::LogLimit;
 use strandline_replica::partition::Partition;
 use strandline_types::sync::Mutex;
-use strandline_types::{BrokerId, LeaderEpoch, TopicIdPartition};
+use strandline_types::{BrokerId, LeaderEpoch, RemoteLogSegmentMetadata, TopicIdPartition};
 
 use self::staging::StagedInputs;
 use crate::upload::back_off::BackOff;
@@ -119,6 +120,30 @@ impl<'a> Rewriter<'a> {
         let image = self.manager.node.quorum.image();
         let log = image.remote_state(self.partition.id());
         log.cloned().unwrap_or_default()
+    }
+
+    fn check_inputs(&self, inputs: &[RemoteLogSegmentMetadata]) -> Result<(), RemoteLogError> {
+        let log = self.log();
+        let mut inputs = inputs.iter();
+        let are_current = inputs.all(|input| log.get(input.base_offset, input.id) == Some(input));
+        ensure(are_current, RemoteLogError::Overtaken)
+    }
+
+    /// Gives the segments of each manifest page with one of `inputs` entries of their own.
+    async fn expand_pages(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+    ) -> Result<(), RemoteLogError> {
+        for entry in self.log().readable() {
+            let offsets = entry.base_offset..entry.end_offset;
+            let mut starts = inputs.iter().map(|input| input.base_offset);
+            if entry.page().is_some() && starts.any(|start| offsets.contains(&start)) {
+                let segments = self.manager.tier.page(entry).await?.left(entry).to_vec();
+                self.commit(TierAction::ExpandPage(entry.clone(), segments))
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     fn topic(&self) -> &str {

@@ -16,7 +16,9 @@ use strandline_tiering::compaction::DeadRecords;
 use strandline_tiering::merge::output_of;
 use strandline_tiering::side::SectionKind;
 use strandline_tiering::upload::{PART_BYTES, SegmentCheck, SegmentFiles, Walked};
-use strandline_types::{EpochStart, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata};
+use strandline_types::{
+    EpochStart, Offset, RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+};
 use strandline_wire::batch::{Compacted, DeleteHorizon, compacted, placeholder};
 use tokio::task::block_in_place;
 use uuid::Uuid;
@@ -29,6 +31,14 @@ use crate::upload::sections;
 use crate::{BatchCheck, Claimed, RemoteLogError, Scratch, ScratchUse};
 
 const WRITE_BYTES: usize = 256 << 10;
+
+/// The reason for which segments are replaced.
+#[derive(Clone, Copy)]
+pub(super) enum Rewrite<'a> {
+    Compaction(&'a DeadRecords),
+    Merge,
+    Conversion(RemoteFormat),
+}
 
 /// The facts about an output that its batches do not tell.
 #[derive(Default)]
@@ -70,24 +80,34 @@ impl SegmentCheck for OutputCheck {
 }
 
 impl Rewriter<'_> {
-    /// Announces and uploads the replacement of `inputs` as a plain segment. A merge has no `dead` records.
+    /// Announces and uploads the replacement of `inputs`, in objects of its own.
     pub(super) async fn upload_output(
         &self,
         inputs: &[RemoteLogSegmentMetadata],
-        dead: Option<&DeadRecords>,
+        rewrite: Rewrite<'_>,
     ) -> Result<RemoteLogSegmentMetadata, RemoteLogError> {
         let manager = self.manager;
-        let (purpose, part_bytes) = if dead.is_some() {
-            (ScratchUse::Compaction, PART_BYTES as u64)
+        let (purpose, part_bytes, dead) = match rewrite {
+            Rewrite::Compaction(dead) => (ScratchUse::Compaction, PART_BYTES as u64, Some(dead)),
+            Rewrite::Merge => (ScratchUse::Merge, manager.bundles.full_bytes, None),
+            Rewrite::Conversion(_) => (ScratchUse::Conversion, PART_BYTES as u64, None),
+        };
+        let format = self.format_of_output(inputs, rewrite);
+        // Deleted batches would stay in a Parquet file without rows, and hardly compressed.
+        let log_start = self.log().tiering().unwrap_or_default().log_start_offset;
+        let has_records = inputs.iter().any(|input| input.end_offset > log_start);
+        let start_offset = if format.is_parquet() && has_records {
+            log_start
         } else {
-            (ScratchUse::Merge, manager.bundles.full_bytes)
+            0
         };
         let mut scratch =
             BufWriter::with_capacity(WRITE_BYTES, Scratch::create(&manager.partitions, purpose)?);
-        let written = self.write_batches(inputs, dead, &mut scratch).await?;
+        let written = self.write_batches(inputs, start_offset, dead, &mut scratch);
+        let written = written.await?;
         block_in_place(|| scratch.flush())?;
-
         let id = manager.node.quorum.image().next_segment_id(Uuid::new_v4());
+        let id = id.in_format(format);
         let (started, mut files, check) = self.describe_output(inputs, id, written)?;
         files.log.clone_from(&scratch.get_ref().path);
         self.commit(TierAction::StartRewrite(started.clone()))
@@ -95,13 +115,31 @@ impl Rewriter<'_> {
         let class = storage_class(self.image.topic_configs(self.topic()));
         let uploader = manager.tier.uploader.with_storage_class(class);
         let uploader = uploader.with_part_bytes(part_bytes);
-        let upload = Box::pin(uploader.upload_named(&started, &files, check, Some(self.topic())));
+        let topic = self.topic();
+        let encoding = manager.encoding_of(topic, &started, &files, inputs)?;
+        let upload = uploader.upload_encoded(&started, &files, check, Some(topic), encoding);
+        let upload = Box::pin(upload);
         unless_hung(
             &manager.partitions,
             scratch.get_ref().log_dir(),
             upload.err_into(),
         )
         .await
+    }
+
+    /// Only a conversion changes the format, because only a conversion checks `retention.bytes`.
+    fn format_of_output(
+        &self,
+        inputs: &[RemoteLogSegmentMetadata],
+        rewrite: Rewrite<'_>,
+    ) -> RemoteFormat {
+        if let Rewrite::Conversion(format) = rewrite {
+            return format;
+        }
+        let mut formats = inputs.iter().rev().map(|input| input.id.format());
+        formats
+            .find(|format| format.is_parquet())
+            .unwrap_or_default()
     }
 
     /// The unfinished entry, and the sources of its side object.
@@ -136,15 +174,16 @@ impl Rewriter<'_> {
         Ok((started, files, Box::new(check)))
     }
 
-    /// Where inputs overlap, the first one gives the batches.
+    /// Where inputs overlap, the first one gives the batches. Batches below `start_offset` are left out.
     pub(super) async fn write_batches(
         &self,
         inputs: &[RemoteLogSegmentMetadata],
+        start_offset: Offset,
         dead: Option<&DeadRecords>,
         out: &mut impl Write,
     ) -> Result<Written, RemoteLogError> {
         let mut written = Written::default();
-        let mut end_offset = 0;
+        let mut end_offset = start_offset;
         let mut dropped_last = None;
         let mut still_open = Vec::new();
         let horizon_ms = now_ms().saturating_add(self.partition.config().delete_retention_ms);

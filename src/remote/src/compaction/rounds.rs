@@ -1,5 +1,6 @@
 //! Runs the rounds of remote compaction, one partition at a time.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,10 +14,11 @@ use strandline_replica::retention::retention_is_due;
 use strandline_tiering::compaction::{
     DeadRecords, RoundPlan, RoundRules, Survey, overlap_groups, plan_rewrites,
 };
-use strandline_types::RemoteLogSegmentMetadata;
+use strandline_types::{Contents, RemoteLogSegmentId, RemoteLogSegmentMetadata};
 use tokio::task::block_in_place;
 
 use super::input::Input;
+use super::output::Rewrite;
 use super::{Failures, Rewriter};
 use crate::{RemoteLogError, RemoteLogManager, ScratchUse, ensure};
 
@@ -130,9 +132,27 @@ impl Rewriter<'_> {
         let start = self.partition.view().log_start_offset;
         self.commit(TierAction::AdvanceLogStart(start)).await?;
         let groups = overlap_groups(segments, plan);
-        let dead = self.find_dead_records(&groups, plan).await?;
+        let mut plain_bytes = HashMap::new();
+        let dead = self
+            .find_dead_records(&groups, plan, &mut plain_bytes)
+            .await?;
+        // An output is a plain segment on the disk before its upload, so that size limits the merges.
+        let planned = segments
+            .iter()
+            .map(|segment| match plain_bytes.get(&segment.id) {
+                Some(bytes) => RemoteLogSegmentMetadata {
+                    contents: Contents::own((*bytes, 0), (0, 0)),
+                    ..segment.clone()
+                },
+                None => segment.clone(),
+            });
+        let planned: Vec<_> = planned.collect();
+        let groups = overlap_groups(&planned, plan);
         let rewrites = block_in_place(|| plan_rewrites(&groups, plan, rules, &dead));
-        for mut inputs in rewrites.outputs.iter().cloned() {
+        let by_id: HashMap<_, _> = segments.iter().map(|one| (one.id, one)).collect();
+        for planned in &rewrites.outputs {
+            let inputs = planned.iter().filter_map(|one| by_id.get(&one.id).copied());
+            let mut inputs: Vec<_> = inputs.cloned().collect();
             loop {
                 inputs.retain(|input| !self.has_expired(input));
                 match self.replace(&inputs, &dead, rules).await {
@@ -151,10 +171,12 @@ impl Rewriter<'_> {
         Ok(())
     }
 
+    /// Also notes the size of each Parquet file as a plain segment.
     async fn find_dead_records(
         &self,
         groups: &[&[RemoteLogSegmentMetadata]],
         plan: &RoundPlan,
+        plain_bytes: &mut HashMap<RemoteLogSegmentId, u64>,
     ) -> Result<DeadRecords, RemoteLogError> {
         // The local cleaner may use all of its buffer at the same time.
         let buffer_key = keys::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
@@ -165,8 +187,14 @@ impl Rewriter<'_> {
         loop {
             for group in groups.iter().rev() {
                 for segment in *group {
-                    let surveyed =
-                        async { Input::open(self, segment).await?.survey(&mut survey).await }.await;
+                    let surveying = async {
+                        let input = Input::open(self, segment).await?;
+                        let summary = input.side.parquet_summary();
+                        plain_bytes
+                            .extend(summary.map(|one| (segment.id, one.facts.segment_bytes)));
+                        input.survey(&mut survey).await
+                    };
+                    let surveyed = surveying.await;
                     if !self.has_expired(segment) {
                         surveyed?;
                     }
@@ -188,16 +216,10 @@ impl Rewriter<'_> {
         if inputs.is_empty() {
             return Ok(());
         }
-        for entry in self.log().readable() {
-            let offsets = entry.base_offset..entry.end_offset;
-            let mut starts = inputs.iter().map(|input| input.base_offset);
-            if entry.page().is_some() && starts.any(|start| offsets.contains(&start)) {
-                let segments = self.manager.tier.page(entry).await?.left(entry).to_vec();
-                self.commit(TierAction::ExpandPage(entry.clone(), segments))
-                    .await?;
-            }
-        }
-        let output = self.upload_output(inputs, Some(dead)).await?;
+        self.expand_pages(inputs).await?;
+        let output = self
+            .upload_output(inputs, Rewrite::Compaction(dead))
+            .await?;
         let compacted_bytes = &self.manager.tier.rewrites.compacted_bytes;
         compacted_bytes.fetch_add(output.log_bytes(), Ordering::Relaxed);
         self.check_rules(rules)?;

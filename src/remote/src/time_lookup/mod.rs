@@ -45,7 +45,8 @@ pub type LargeTurn = Shared<BoxFuture<'static, Arc<Turn>>>;
 pub enum RangeLookup {
     Batch(Bytes),
     NoBatch,
-    /// A check has failed, the batch is too large or too far, or version 0.1 wrote the indexes.
+    /// A check has failed, the batch is too large or too far, version 0.1 wrote the indexes, or the
+    /// segment is a Parquet file.
     NeedsChunks,
 }
 

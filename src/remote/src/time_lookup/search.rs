@@ -40,6 +40,10 @@ pub(super) async fn first_batch(
     from: Offset,
     earlier_ms: TimestampMs,
 ) -> Result<RangeLookup, FetchError> {
+    // A block is decoded whole, and is about as large as a chunk.
+    if segment.id.format().is_parquet() {
+        return Ok(RangeLookup::NeedsChunks);
+    }
     let (log_bytes, log_crc) = ChunkCache::recorded(segment, ObjectKind::Log);
     let mut search = Search {
         ranges: Ranges::new(objects, segment),

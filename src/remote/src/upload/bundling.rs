@@ -100,10 +100,12 @@ impl BundleQueue {
 
     pub fn count_leaders(&self, image: &ClusterImage, tiered: &[Arc<Partition>]) {
         let mut led = BTreeMap::new();
-        for partition in tiered
-            .iter()
-            .filter(|partition| partition.is_leader() && !partition.config().cleanup_policy.compact)
-        {
+        let may_bundle = |partition: &&Arc<Partition>| {
+            partition.is_leader()
+                && !partition.config().cleanup_policy.compact
+                && !image.remote_format(partition.id().topic_id).is_parquet()
+        };
+        for partition in tiered.iter().filter(may_bundle) {
             *led.entry(self.rules(image, partition).group).or_default() += 1;
         }
         *self.led.lock() = led;

@@ -28,8 +28,9 @@ impl RemoteLogManager {
         let topic = &partition.topic_partition.topic;
         let class = storage_class(self.node.quorum.image().topic_configs(topic));
         let uploader = self.tier.uploader.with_storage_class(class);
+        let encoding = self.encoding_of(topic, started, &files, &[])?;
         let uploaded = uploader
-            .upload_named(started, &files, check, Some(topic))
+            .upload_encoded(started, &files, check, Some(topic), encoding)
             .await;
         Ok(uploaded.inspect_err(|error| report_corruption(partition, error))?)
     }

@@ -119,7 +119,11 @@ impl RemoteLogManager {
     ) -> (Event, UploadSlot) {
         let is_announcement = matches!(action, Action::Announce(_));
         if is_announcement {
-            slot = self.tier.copy_slots.take().await;
+            let slots = match task {
+                Task::Upload(id) if id.format().is_parquet() => &self.tier.parquet_slots,
+                _ => &self.tier.copy_slots,
+            };
+            slot = slots.take().await;
         }
         let span = tracing::info_span!("remote_log", partition = %partition.topic_partition);
         // A box for each kind: thousands of partitions wait for a bundle, and the largest future has 7 kB.

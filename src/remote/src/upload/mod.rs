@@ -5,6 +5,7 @@ pub(crate) mod bundle_writer;
 pub(crate) mod bundling;
 pub(crate) mod copy_slots;
 pub(crate) mod copying;
+pub(crate) mod encoding;
 pub(crate) mod executor;
 pub(crate) mod group_commit;
 mod idle;

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::back_off::BackOff;
 use super::bundling::BundleQueue;
+use super::encoding::ValueDecoders;
 use super::executor::Inbox;
 use super::idle::{Idle, IdleReplicas};
 use crate::Tier;
@@ -49,6 +50,8 @@ pub struct RemoteLogManager {
     pub(crate) tier: Arc<Tier>,
     /// Without these, nothing is evicted during an outage of the store.
     pub(crate) peers: Option<Arc<BrokerConnections>>,
+    /// Without these, `value_json` is null.
+    pub(crate) value_decoders: Option<ValueDecoders>,
     pub(crate) bundles: BundleQueue,
     pub(crate) rewriting: Rewriting,
     state: Mutex<State>,
@@ -93,6 +96,7 @@ impl RemoteLogManager {
             cleaner,
             tier,
             peers: None,
+            value_decoders: None,
             state: Mutex::default(),
             wake: Arc::new(Notify::new()),
         }
@@ -101,6 +105,12 @@ impl RemoteLogManager {
     #[doc(hidden)]
     pub fn with_peers(mut self, peers: Arc<BrokerConnections>) -> Self {
         self.peers = Some(peers);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn with_value_decoders(mut self, decoders: ValueDecoders) -> Self {
+        self.value_decoders = Some(decoders);
         self
     }
 

@@ -30,6 +30,7 @@ pub enum ScratchUse {
     Compaction,
     Merge,
     MergeInputs,
+    Conversion,
 }
 
 impl ScratchUse {
@@ -39,6 +40,7 @@ impl ScratchUse {
             Self::Compaction => ".compacted-segment",
             Self::Merge => ".merged-segment",
             Self::MergeInputs => ".merge-inputs",
+            Self::Conversion => ".converted-segment",
         }
     }
 

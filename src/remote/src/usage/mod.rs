@@ -2,6 +2,7 @@
 //! and all else from the brokers.
 
 pub(crate) mod broker_usage;
+mod formats;
 pub(crate) mod history;
 mod relay;
 mod stored;
@@ -19,6 +20,8 @@ use strandline_tiering::meter::Account;
 use strandline_tiering::restore_point::is_opted_out;
 use strandline_types::TopicId;
 
+#[doc(hidden)]
+pub use self::formats::add_samples;
 use self::stored::Stored;
 use crate::Recovery;
 
@@ -140,6 +143,7 @@ pub async fn measure(
     measured.usage = cluster;
     measured.relay = relay;
     measured.checks = CheckBudget::of(&config);
+    formats::add_tables(&recovery.tier, &image, &mut measured).await;
     measured
 }
 

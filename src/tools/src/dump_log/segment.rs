@@ -1,9 +1,10 @@
 //! Prints the batches and records of a segment in the format of Kafka's tool.
 
 use bytes::{Buf, Bytes};
+use strandline_table::{LogDecoder, is_parquet};
 use strandline_wire::batch::{
     BATCH_HEADER_BYTES, BatchHeader, EndTransactionMarker, Record, Records, TimestampType,
-    TransactionResult, verify_crc,
+    TransactionResult, split_batches, verify_crc,
 };
 use strandline_wire::compression::Compression;
 
@@ -22,6 +23,12 @@ pub(super) async fn dump(source: &Source, size: u64, options: &Options) -> Resul
             .read(from..size.min(from.saturating_add(least.max(READ_BYTES))))
             .await
     };
+    if size > 0 {
+        ahead = read(0, 0).await?;
+    }
+    if is_parquet(&ahead) {
+        return dump_parquet(source, size, ahead, options).await;
+    }
     while position < size {
         if ahead.len() < BATCH_HEADER_BYTES {
             ahead = read(position, 0).await?;
@@ -52,6 +59,48 @@ pub(super) async fn dump(source: &Source, size: u64, options: &Options) -> Resul
         position += length;
     }
     result
+}
+
+/// Prints the batches as a consumer gets them. The position of a batch is that of its block.
+async fn dump_parquet(
+    source: &Source,
+    size: u64,
+    front: Bytes,
+    options: &Options,
+) -> Result<(), String> {
+    let mut decoder = LogDecoder::default();
+    decoder.push(&front);
+    let mut read_bytes = front.len() as u64;
+    loop {
+        let position = decoder.position();
+        let at_block = |reason: String| format!("the block at position {position}: {reason}");
+        match decoder.next_bytes().map_err(|e| at_block(e.to_string()))? {
+            Some(_)
+                if options
+                    .max_bytes
+                    .is_some_and(|max| decoder.position() > max) =>
+            {
+                return Ok(());
+            }
+            Some(batches) => {
+                for (at, header) in split_batches(&batches).map_while(Result::ok) {
+                    let batch = batches.get(at..at + header.size()).unwrap_or_default();
+                    print_batch(&header, batch, position, options).map_err(at_block)?;
+                }
+            }
+            None if read_bytes < size => {
+                let end = size.min(read_bytes + READ_BYTES);
+                decoder.push(&source.read(read_bytes..end).await?);
+                read_bytes = end;
+            }
+            None => {
+                return decoder
+                    .finish()
+                    .map(drop)
+                    .map_err(|e| at_block(e.to_string()));
+            }
+        }
+    }
 }
 
 fn print_batch(

@@ -11,7 +11,7 @@ use strandline_types::{ObjectKind, RemoteLogSegmentMetadata};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::loading::{fetch_error, recorded};
-use super::{ChunkCache, FetchError, Requests, SidePart};
+use super::{ChunkCache, FetchError, Requests, SidePart, stopped};
 use crate::crc32c;
 use crate::manifest::ManifestPage;
 use crate::meter::Operation;
@@ -27,14 +27,7 @@ impl ChunkCache {
         lookup: impl Future<Output = Result<T, FetchError>> + Send + 'static,
     ) -> impl Future<Output = Result<T, FetchError>> {
         let task = AbortOnDropHandle::new(self.start(Caller::Seek.scope(lookup)));
-        async {
-            task.await.ok().flatten().unwrap_or_else(|| {
-                Err(FetchError::Store {
-                    key: String::new(),
-                    reason: "the broker stops".into(),
-                })
-            })
-        }
+        async { task.await.ok().flatten().ok_or_else(stopped)? }
     }
 
     /// The length and the CRC-32C that an entry records for its bytes of one kind.

@@ -86,6 +86,13 @@ pub enum FetchError {
     OutOfBounds { key: String, position: u64 },
 }
 
+fn stopped() -> FetchError {
+    FetchError::Store {
+        key: String::new(),
+        reason: "the broker stops".into(),
+    }
+}
+
 /// Hits by tier, misses and evictions.
 #[derive(Debug, Default)]
 pub struct CacheStats {
@@ -157,6 +164,8 @@ struct Inner {
     governor: Arc<Governor>,
     fetched: RecentKeys,
     waiting_writes: Arc<Semaphore>,
+    /// One for each processor.
+    decoders: Arc<Semaphore>,
     stats: Arc<CacheStats>,
     tasks: TaskTracker,
     /// Cancels the loads in flight.
@@ -213,6 +222,7 @@ impl ChunkCache {
             .max_capacity(page_bytes)
             .weigher(|_, page: &Arc<ManifestPage>| page.weight() as u32)
             .build();
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Ok(Self {
             inner: Arc::new(Inner {
                 permits: Permits::new(store.all().filter_map(|(id, _)| id)),
@@ -232,6 +242,7 @@ impl ChunkCache {
                 governor,
                 fetched: RecentKeys::new(RECENT_KEYS),
                 waiting_writes: Arc::new(Semaphore::new(admission::WAITING_WRITES)),
+                decoders: Arc::new(Semaphore::new(processors)),
                 stats,
                 tasks: TaskTracker::new(),
                 stop: CancellationToken::new(),
@@ -476,12 +487,20 @@ impl ChunkCache {
         work: impl Future<Output = T> + Send + 'static,
     ) -> impl Future<Output = Result<T, FetchError>> {
         let task = self.start(work);
-        async {
-            task.await.ok().flatten().ok_or_else(|| FetchError::Store {
-                key: String::new(),
-                reason: "the broker stops".into(),
-            })
-        }
+        async { task.await.ok().flatten().ok_or_else(stopped) }
+    }
+
+    /// Decodes one block of a Parquet file. Readers take turns, and the threads that move bytes stay free.
+    pub(crate) async fn on_decoder<T: Send + 'static>(
+        &self,
+        decode: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, FetchError> {
+        let permit = self.inner.decoders.clone().acquire_owned().await;
+        let decoding = self.inner.threads.spawn_blocking(move || {
+            let _permit = permit;
+            decode()
+        });
+        decoding.await.map_err(|_| stopped())
     }
 
     /// Cancels the loads in flight, including those that wait for a low rate limit.

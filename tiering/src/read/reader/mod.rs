@@ -74,7 +74,7 @@ impl RemoteReader {
         let mut open = self.open(segment, &*self.cache.side_head(segment).await?);
         let start = open.find_offset(offsets.start).await?;
         let batches = open
-            .batches(start..u64::MAX, offsets.end, max_bytes as u64)
+            .batches(start..u64::MAX, offsets.clone(), max_bytes as u64)
             .await?;
         Ok(RemoteRecords {
             aborted_transactions: open.index.aborted_transactions.clone(),
@@ -166,15 +166,30 @@ impl RemoteReader {
             let side = reader.cache.side_head_for_lookup(&segment).await?;
             let mut open = reader.open(&segment, &side).for_lookup();
             let first = side.offset_for_timestamp(segment.base_offset, timestamp_ms);
-            let position = open.find_offset(first.max(from)).await?;
+            let mut position = open.find_offset(first.max(from)).await?;
             let is_wanted =
                 |b: &BatchOutline| b.max_timestamp_ms >= timestamp_ms && b.last_offset >= from;
-            let position = open.find(position, is_wanted).await?;
-            // The object of a truncated segment holds a diverging history beyond the segment's end.
-            let batch = open
-                .batches(position..position + 1, segment.end_offset, 0)
-                .await?;
-            Ok((batch.bytes > 0).then(|| batch.slices.concat().into()))
+            loop {
+                position = open.find(position, is_wanted).await?;
+                // The object of a truncated segment holds a diverging history beyond the segment's end.
+                let offsets = from..segment.end_offset;
+                let found = open.batches(position..position + 1, offsets, u64::MAX);
+                let found = found.await?;
+                if found.bytes == 0 {
+                    return Ok(None);
+                }
+                // In a block, the batches with that timestamp may all lie before `from`.
+                let mut start = 0;
+                for (_, end) in &found.ends {
+                    let batch = Vec::from_iter(found.slices_of(start..*end)).concat();
+                    if (reader.decode)(&batch).is_some_and(|outline| is_wanted(&outline)) {
+                        return Ok(Some(batch.into()));
+                    }
+                    start = *end;
+                }
+                position += found.stored_bytes;
+                open.release(position);
+            }
         };
         self.cache.run_lookup(lookup).await
     }

@@ -1,10 +1,14 @@
 //! Finds the batches of a remote segment in its chunks, and loads the chunks that it lacks.
+//!
+//! In a Parquet file, a block takes the place of a batch: it has a header with its size, its offsets
+//! and its greatest timestamp. Its batches exist only after its decoding.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use strandline_table::{BlockHeader, decode_block};
 use strandline_types::{Offset, RemoteLogSegmentMetadata};
 
 use super::{BatchOutline, HEADER_BYTES, RemoteReader};
@@ -20,6 +24,8 @@ const LOOKUP_BYTES: u64 = 4 << 20;
 pub(crate) struct Batches {
     pub slices: Vec<Bytes>,
     pub bytes: u64,
+    /// The bytes of the log object from which they come.
+    pub stored_bytes: u64,
     /// The end offset of each batch, and its end in the bytes.
     pub ends: Vec<(Offset, u64)>,
 }
@@ -44,6 +50,16 @@ fn overlap(bytes: &Bytes, position: u64, range: &Range<u64>) -> Option<Bytes> {
     let end = range.end.saturating_sub(position).min(bytes.len() as u64);
     let part = bytes.get(range.start.saturating_sub(position) as usize..end as usize)?;
     (!part.is_empty()).then(|| bytes.slice_ref(part))
+}
+
+fn outline_of_block(bytes: &[u8]) -> Option<BatchOutline> {
+    let header = BlockHeader::decode(bytes).ok()?;
+    Some(BatchOutline {
+        base_offset: header.base_offset,
+        last_offset: header.last_offset,
+        max_timestamp_ms: header.max_timestamp_ms,
+        size: header.block_bytes.into(),
+    })
 }
 
 pub(crate) struct OpenSegment {
@@ -137,9 +153,55 @@ impl OpenSegment {
         Ok(position)
     }
 
-    /// The batches that begin within `positions` and below `end_offset`: at most `max_bytes`, but at least one.
-    /// Only the first batch can fail, so a corrupt chunk hides nothing before it.
+    /// The batches that begin within `positions` and below the end of `offsets`: at most `max_bytes`, but at
+    /// least one. Those of a Parquet file come from one block, and none of them ends before `offsets`.
     pub async fn batches(
+        &mut self,
+        positions: Range<u64>,
+        offsets: Range<Offset>,
+        max_bytes: u64,
+    ) -> Result<Batches, FetchError> {
+        if self.index.is_parquet() {
+            self.decoded_batches(positions, offsets, max_bytes).await
+        } else {
+            self.stored_batches(positions, offsets.end, max_bytes).await
+        }
+    }
+
+    async fn decoded_batches(
+        &mut self,
+        positions: Range<u64>,
+        offsets: Range<Offset>,
+        max_bytes: u64,
+    ) -> Result<Batches, FetchError> {
+        let start = positions.start;
+        let header = if positions.is_empty() {
+            None
+        } else {
+            self.header_at(start).await?
+        };
+        let Some(block) = header.filter(|block| block.base_offset < offsets.end) else {
+            return Ok(Batches::default());
+        };
+        let stored = self.slices(start..start + block.size).await?;
+        let decode = move || decode_block(&stored.concat(), offsets, max_bytes as usize);
+        let decoded = self.reader.cache.on_decoder(decode).await?;
+        // The checksums of the chunks hold, so the block was corrupt at its upload.
+        let decoded = decoded.map_err(|error| {
+            tracing::debug!(segment = %self.segment.id, position = start, %error, "a block does not decode");
+            self.out_of_bounds(start)
+        })?;
+        let ends = decoded.ends.into_iter();
+        Ok(Batches {
+            bytes: decoded.batches.len() as u64,
+            stored_bytes: block.size,
+            slices: vec![decoded.batches],
+            ends: ends.map(|(offset, end)| (offset, end as u64)).collect(),
+        })
+    }
+
+    /// Only the first batch can fail, so a corrupt chunk hides nothing before it.
+    async fn stored_batches(
         &mut self,
         positions: Range<u64>,
         end_offset: Offset,
@@ -164,6 +226,7 @@ impl OpenSegment {
             }
         }
         batches.slices = self.slices(start..start + batches.bytes).await?;
+        batches.stored_bytes = batches.bytes;
         Ok(batches)
     }
 
@@ -186,7 +249,11 @@ impl OpenSegment {
         if left_bytes < HEADER_BYTES {
             return Ok(None);
         }
-        let decode = self.reader.decode;
+        let decode = if self.index.is_parquet() {
+            outline_of_block
+        } else {
+            self.reader.decode
+        };
         let batch = match self.loaded(position, HEADER_BYTES) {
             Some(header) => decode(header),
             None => decode(

@@ -1,6 +1,7 @@
 //! One turn of a stream: finds the segments, requests the chunks that the granted memory holds, and
 //! publishes their batches. The turns of a stream download at the same time, and publish in order.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,8 @@ use crate::store::Caller;
 const RUN_BYTES: u64 = 1 << 20;
 /// The memory of a segment beside its records.
 const SEGMENT_OVERHEAD_BYTES: u64 = 2 << 10;
+/// Until its index is known, a Parquet file is taken to need this multiple of its size in memory.
+const ASSUMED_EXPANSION: u64 = 8;
 /// The GETs of other turns wait this long while a turn looks for its segments.
 const JOIN_WAIT: Duration = Duration::from_millis(10);
 
@@ -43,6 +46,8 @@ pub(super) struct Cursor {
     previous: Option<Shared<oneshot::Receiver<Handover>>>,
     /// The last `offset` for which the index was loaded ahead.
     prepared: Option<Offset>,
+    /// The memory that the next turn has been found to need.
+    min_bytes: u64,
 }
 
 impl Cursor {
@@ -52,6 +57,7 @@ impl Cursor {
             within: None,
             previous: None,
             prepared: None,
+            min_bytes: 0,
         }
     }
 
@@ -95,6 +101,7 @@ impl Turn {
     pub async fn run(mut self, joined: RequestGroup) {
         let spans = match self.plan(joined).await {
             Ok(Plan::TooSmall(min_bytes)) => {
+                self.cursor.min_bytes = min_bytes;
                 return self.streams.change(self.stream, |stream, scheduler| {
                     stream.cursor = Some(self.cursor);
                     scheduler.release(self.stream, self.free_bytes);
@@ -172,9 +179,9 @@ impl Turn {
                 ),
             })
             .collect();
-        let spare_bytes = self
-            .free_bytes
-            .saturating_sub(holders.iter().map(memory_of).sum());
+        let needed_bytes: u64 = holders.iter().map(memory_of).sum();
+        let min_bytes = std::mem::take(&mut self.cursor.min_bytes);
+        let spare_bytes = self.free_bytes.saturating_sub(needed_bytes.max(min_bytes));
         self.free_bytes -= spare_bytes;
         self.streams.pass_on(self.stream, spare_bytes, joined);
 
@@ -185,8 +192,9 @@ impl Turn {
                 Err(error) if spans.is_empty() => return Err(error),
                 Err(_) => break,
             };
-            let (chunks, end) = self.chunks(&holder, &index);
+            let (chunks, positions, end) = self.chunks(&holder, &index);
             let held_bytes = chunks.iter().map(ChunkRange::bytes).sum::<u64>()
+                + index.decoded_bytes(positions)
                 + if end.is_none() {
                     SEGMENT_OVERHEAD_BYTES
                 } else {
@@ -226,7 +234,7 @@ impl Turn {
     async fn holders(&mut self) -> Result<Vec<Holder>, FetchError> {
         let within = self.cursor.within.as_ref();
         let mut bytes = within.map_or(0, |(holder, position)| {
-            memory_of(holder).saturating_sub(*position)
+            memory_of(holder).saturating_sub(position * expansion_of(holder))
         });
         let mut holders = Vec::from_iter(within.map(|(holder, _)| holder.clone()));
         let mut offset = self.cursor.offset;
@@ -254,8 +262,13 @@ impl Turn {
         Ok(holders)
     }
 
-    /// The chunks of the batches that fit, and at least those of one. Also returns [`Span::end`].
-    fn chunks(&self, holder: &Holder, index: &SegmentIndex) -> (Vec<ChunkRange>, Option<u64>) {
+    /// The chunks of the batches that fit, and at least those of one. Also returns their
+    /// positions, and [`Span::end`].
+    fn chunks(
+        &self,
+        holder: &Holder,
+        index: &SegmentIndex,
+    ) -> (Vec<ChunkRange>, Range<u64>, Option<u64>) {
         let first = match self.cursor.within {
             Some((_, position)) => position..index.boundary_after(position),
             None => index.positions_around(holder.offsets.start),
@@ -269,9 +282,16 @@ impl Turn {
             .and_then(|handover| handover.rest_of_chunk)
             .filter(|rest| self.cursor.within.is_some() && rest.positions.start == first.start);
         let last = index.positions_around(holder.offsets.end).end;
+        let limit = if index.is_parquet() {
+            let free_bytes = self.free_bytes.saturating_sub(SEGMENT_OVERHEAD_BYTES);
+            let end = index.end_of_fitting_blocks(first.start..last, free_bytes);
+            end.max(first.end)
+        } else {
+            last
+        };
         let mut bytes = 0;
         let mut chunks: Vec<_> = index
-            .chunks(first.start..last)
+            .chunks(first.start..limit)
             .map(|chunk| rest.take().unwrap_or(chunk))
             .take_while(|chunk| {
                 bytes += chunk.bytes();
@@ -281,9 +301,10 @@ impl Turn {
         let end = chunks
             .last()
             .map_or(last, |chunk| index.boundary_before(chunk.positions.end))
+            .min(limit)
             .max(first.end);
         chunks.retain(|chunk| chunk.positions.start < end);
-        (chunks, (end < last).then_some(end))
+        (chunks, first.start..end, (end < last).then_some(end))
     }
 
     /// `position` is the end of the previous span.
@@ -293,20 +314,28 @@ impl Turn {
         if !span.is_continued {
             position = open.find_offset(holder.offsets.start).await?;
         }
+        // A block is decoded once, so all its batches are one run.
+        let is_parquet = open.index.is_parquet();
+        let run_bytes = if is_parquet { u64::MAX } else { RUN_BYTES };
         loop {
-            let batches = open
-                .batches(
-                    position..span.end.unwrap_or(u64::MAX),
-                    holder.offsets.end,
-                    RUN_BYTES,
-                )
-                .await?;
+            let positions = position..span.end.unwrap_or(u64::MAX);
+            let batches = open.batches(positions, holder.offsets.clone(), run_bytes);
+            let batches = batches.await?;
             if batches.bytes == 0 {
                 break;
             }
-            position += batches.bytes;
-            let held_bytes = open.release(position).min(span.held_bytes);
+            let positions = position..position + batches.stored_bytes;
+            position = positions.end;
+            let mut held_bytes = open.release(position).min(span.held_bytes);
             span.held_bytes -= held_bytes;
+            if is_parquet {
+                // The run holds the decoded batches instead of the chunks.
+                self.streams.change(self.stream, |_, scheduler| {
+                    scheduler.release(self.stream, held_bytes);
+                });
+                held_bytes = open.index.decoded_bytes(positions).min(span.held_bytes);
+                span.held_bytes -= held_bytes;
+            }
             let run = Run {
                 holder: holder.clone(),
                 aborted_transactions: open.index.aborted_transactions.clone(),
@@ -329,6 +358,14 @@ impl Turn {
     }
 }
 
+fn expansion_of(holder: &Holder) -> u64 {
+    if holder.segment.id.format().is_parquet() {
+        ASSUMED_EXPANSION
+    } else {
+        1
+    }
+}
+
 fn memory_of(holder: &Holder) -> u64 {
-    holder.segment.log_bytes() + SEGMENT_OVERHEAD_BYTES
+    holder.segment.log_bytes() * expansion_of(holder) + SEGMENT_OVERHEAD_BYTES
 }

@@ -34,12 +34,15 @@ pub(super) enum Policy {
     Change,
     /// Each operation has the ACLs of its Kafka requests.
     Console,
+    /// Needs `Read` on the topic, which the handler checks.
+    Table,
 }
 
 impl Policy {
     pub fn of(method: &Method, path: &str) -> Self {
         match path {
             _ if path.starts_with("/console/api/") => Self::Console,
+            _ if path.starts_with("/iceberg/") => Self::Table,
             _ if !method.is_safe() => Self::Change,
             "/livez" | "/readyz" | "/console" | "/console/" => Self::Public,
             _ if path.starts_with("/console/assets/") => Self::Public,
@@ -64,7 +67,7 @@ pub(super) struct AccessControl {
     pub checking: FairSlots,
 }
 
-/// Gives the handler the console's [`Admission`], or the [`Peer`] of a change.
+/// Gives the handler the console's [`Admission`], or the [`Peer`] of a change or a table.
 pub(super) async fn admit(
     State(control): State<Arc<AccessControl>>,
     ConnectInfo(caller): ConnectInfo<Caller>,
@@ -86,6 +89,11 @@ pub(super) async fn admit(
             // The line comes first, because a client that disconnects would prevent a later one.
             let decision = admitted.as_ref().map_or("denied", |()| "allowed");
             control.audit_change(&peer, &request, decision);
+            request.extensions_mut().insert(peer);
+            admitted
+        }
+        Policy::Table => {
+            let admitted = control.identify(&caller, headers, &mut peer).await;
             request.extensions_mut().insert(peer);
             admitted
         }
@@ -244,6 +252,33 @@ impl AccessControl {
             }
             _ => self.require(peer, operation),
         }
+    }
+
+    /// Sets the principal of `peer`, for a handler that has its own ACLs.
+    async fn identify(
+        &self,
+        caller: &Caller,
+        headers: &HeaderMap,
+        peer: &mut Peer,
+    ) -> Result<(), Box<Response>> {
+        broker_only(&self.pages)?;
+        if !self.pages.knows_users() {
+            return Err(not_yet(&self.pages).into());
+        }
+        peer.principal = self.connected_as(caller)?;
+        let listeners = self.login_listeners(caller, headers);
+        let has_tried = headers.contains_key(header::AUTHORIZATION) && !listeners.is_empty();
+        let doubt = given_login(headers).and_then(|login| missing_keys(&login, &listeners));
+        match (self.login(caller, headers, listeners).await, doubt) {
+            (Some(user), _) => peer.principal = user,
+            (None, Some(reason)) => return Err(undecided(reason)),
+            (None, None) if has_tried => return Err(unauthorized("authentication failed")),
+            (None, None) if self.pages.security.protocol.has_sasl() => {
+                return Err(unauthorized("a name and a password are needed, or a token"));
+            }
+            (None, None) => {}
+        }
+        Ok(())
     }
 
     fn login_listeners(&self, caller: &Caller, headers: &HeaderMap) -> Vec<Arc<ListenerSecurity>> {

@@ -1,5 +1,5 @@
 //! The HTTP listener: `/` (what there is), `/metrics`, `/livez`, `/readyz`, `/tier/status`,
-//! `/tier/orphans`, `/upgrade/status`. `cluster.rs`, `links.rs`, `recovery.rs` and `registry.rs` have more, and `access.rs` says who may use them.
+//! `/tier/orphans`, `/upgrade/status`. `cluster.rs`, `iceberg.rs`, `links.rs`, `recovery.rs` and `registry.rs` have more, and `access.rs` says who may use them.
 //! `schemas.rs` serves the schema registry's port, with the same TLS and users.
 
 mod access;
@@ -7,6 +7,7 @@ mod admission;
 mod authentication;
 mod cluster;
 mod console;
+mod iceberg;
 mod links;
 mod listener;
 mod origin;
@@ -188,6 +189,7 @@ pub(crate) async fn serve(
         .route("/tier/orphans", get(tier_orphans).delete(delete_orphans))
         .route("/upgrade/status", get(upgrade))
         .merge(cluster::routes())
+        .merge(iceberg::routes())
         .merge(links::routes())
         .merge(recovery::routes())
         .merge(registry::routes())

@@ -19,6 +19,7 @@ use strandline_tiering::store::Caller;
 use super::access::refused;
 use super::{Pages, broker_only, not_yet};
 use crate::console::UserClient;
+use strandline_remote::usage::add_samples;
 use strandline_remote::{CloneRequest, ListedPoint, Recovery, RecoveryError, ScrubMode};
 
 pub(super) fn routes() -> Router<Arc<Pages>> {
@@ -27,6 +28,7 @@ pub(super) fn routes() -> Router<Arc<Pages>> {
         .route("/tier/restore/finish", post(finish))
         .route("/tier/verify", get(verify))
         .route("/tier/usage", get(usage))
+        .route("/tier/tables", get(tables))
         .route("/tier/clone", post(clone))
         .route("/tier/undelete", post(undelete))
         .route("/tier/scrub", get(scrub).post(scrub))
@@ -40,12 +42,31 @@ struct ScrubQuery {
 }
 
 #[derive(Deserialize)]
-struct VerifyQuery {
+struct TopicQuery {
     topic: Option<String>,
 }
 
+#[derive(Deserialize)]
+struct UsageQuery {
+    #[serde(default)]
+    sample: bool,
+    topic: Option<String>,
+}
+
+/// The Iceberg tables and the conversions, of all topics or `?topic=NAME`.
+async fn tables(State(pages): State<Arc<Pages>>, Query(query): Query<TopicQuery>) -> Response {
+    run(&pages, |recovery| async move {
+        let is_wanted = |name: &str| query.topic.as_ref().is_none_or(|topic| topic == name);
+        let image = recovery.node.quorum.image();
+        // A status does not wait for a store that is busy.
+        let reading = recovery.tier.table_statuses(&image, is_wanted);
+        Ok(Caller::Background.scope(reading).await)
+    })
+    .await
+}
+
 /// Compares the metadata with the bucket, for all topics or `?topic=NAME`.
-async fn verify(State(pages): State<Arc<Pages>>, Query(query): Query<VerifyQuery>) -> Response {
+async fn verify(State(pages): State<Arc<Pages>>, Query(query): Query<TopicQuery>) -> Response {
     run(&pages, |recovery| async move {
         recovery.verify(query.topic.as_deref()).await
     })
@@ -57,8 +78,9 @@ async fn list(State(pages): State<Arc<Pages>>) -> Response {
     run(&pages, |recovery| async move { Ok(recovery.list_points()) }).await
 }
 
-/// The bytes, requests and prices behind the cost report.
-async fn usage(State(pages): State<Arc<Pages>>) -> Response {
+/// The bytes, requests and prices behind the cost report. `?sample=true` also encodes samples of the
+/// largest topics as Parquet, or of `&topic=NAME`.
+async fn usage(State(pages): State<Arc<Pages>>, Query(query): Query<UsageQuery>) -> Response {
     let broker = pages.services();
     let address = broker.and_then(|broker| broker.listeners.address_for_clients());
     run(&pages, |recovery| async move {
@@ -67,7 +89,11 @@ async fn usage(State(pages): State<Arc<Pages>>) -> Response {
         let usage =
             strandline_remote::usage::measure(&recovery, prices, address.unwrap_or_default());
         // The report does without the figures of a store that is busy.
-        Ok(Caller::Background.scope(usage).await)
+        let mut measured = Caller::Background.scope(usage).await;
+        if query.sample {
+            add_samples(&recovery, &mut measured, query.topic.as_deref()).await;
+        }
+        Ok(measured)
     })
     .await
 }

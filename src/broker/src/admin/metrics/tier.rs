@@ -121,6 +121,31 @@ pub(super) fn render(page: &mut Page, tier: &Tier) {
             &tier.rewrites.merged_bytes,
         ),
         (
+            "strandline_remote_converted_bytes_total",
+            "Bytes of segments that were written to change their format, or to merge or trim Parquet files.",
+            &tier.converted_bytes,
+        ),
+        (
+            "strandline_remote_parquet_input_bytes_total",
+            "Bytes of plain segments that were encoded as Parquet.",
+            &tier.encoders.stats.segment_bytes,
+        ),
+        (
+            "strandline_remote_parquet_output_bytes_total",
+            "Bytes of the Parquet files that they became.",
+            &tier.encoders.stats.parquet_bytes,
+        ),
+        (
+            "strandline_remote_parquet_differing_blocks_total",
+            "Parquet blocks that differed from their records after decoding, and were stored without rows.",
+            &tier.encoders.stats.differing_blocks,
+        ),
+        (
+            "strandline_remote_parquet_omitted_batches_total",
+            "Batches that are stored in a Parquet file without rows, and so are missing in their table.",
+            &tier.encoders.stats.omitted_batches,
+        ),
+        (
             "strandline_log_evicted_bytes_total",
             "Bytes of uploaded segments that left a filling disk before their local retention.",
             &tier.eviction.evicted_bytes,

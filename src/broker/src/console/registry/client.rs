@@ -109,8 +109,15 @@ impl RegistrySettings {
 
 enum Instance {
     Remote(Service),
-    /// Requests are in the user's name.
-    BuiltIn(UserClient),
+    BuiltIn(UserClient, Requester),
+}
+
+/// In whose name the built-in registry is asked.
+#[derive(Clone, Copy)]
+pub(super) enum Requester {
+    /// The user's ACLs apply.
+    User,
+    Broker,
 }
 
 pub(super) struct Registry(Vec<Instance>);
@@ -140,14 +147,13 @@ impl RegistryKind {
 
 impl Registry {
     /// Secrets and certificates are read each time, so they can change without a restart. Blocks.
-    pub fn of(client: &UserClient) -> Result<Option<Self>, LookupError> {
+    pub fn of(client: &UserClient, requester: Requester) -> Result<Option<Self>, LookupError> {
         let settings = RegistrySettings::of(&client.services().node.settings.file());
         let Some(settings) =
             settings.map_err(|error| LookupError::Unavailable(error.to_string()))?
         else {
-            return Ok(
-                RegistryKind::of(client).map(|_| Self(vec![Instance::BuiltIn(client.clone())]))
-            );
+            return Ok(RegistryKind::of(client)
+                .map(|_| Self(vec![Instance::BuiltIn(client.clone(), requester)])));
         };
         let RegistrySettings {
             addresses,
@@ -205,7 +211,7 @@ impl Instance {
             };
             let response = match response {
                 Ok(body) => Ok(body),
-                Err(LookupError::Missing) if matches!(self, Self::BuiltIn(_)) => Err(format!(
+                Err(LookupError::Missing) if matches!(self, Self::BuiltIn(..)) => Err(format!(
                     "the built-in registry does not have it; for another registry, set {URL}"
                 )),
                 Err(LookupError::Missing) => Err("the registry does not have it".into()),
@@ -239,12 +245,15 @@ impl Instance {
                 }
                 Err(error) => return Err(LookupError::Unavailable(error.to_string())),
             },
-            Self::BuiltIn(client) => {
+            Self::BuiltIn(client, requester) => {
                 let root = Url::parse("http://localhost")
                     .map_err(|error| LookupError::Unavailable(error.to_string()))?;
                 let url = below(root, &request.segments, &request.query);
                 let target = format!("{}?{}", url.path(), url.query().unwrap_or_default());
-                let request = RegistryRequest::api("GET", &target, Vec::new());
+                let request = match requester {
+                    Requester::User => RegistryRequest::api("GET", &target, Vec::new()),
+                    Requester::Broker => RegistryRequest::Lookup(target),
+                };
                 let response = client.handler.call_registry(&client.peer, &request).await;
                 (
                     StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY),

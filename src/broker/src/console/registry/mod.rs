@@ -3,19 +3,23 @@
 
 mod client;
 mod subjects;
+mod table_values;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use moka::sync::Cache;
+use strandline_api::RequestHandler;
 use strandline_decode::lookup::Lookup;
 use strandline_decode::{DecodeError, Schema, SchemaId};
+use strandline_node::security::peer::Peer;
 use tokio::runtime::Handle;
 
 pub(crate) use self::client::RegistrySettings;
 pub(super) use self::client::URL;
-use self::client::{LookupError, Registry, RegistryKind};
+use self::client::{LookupError, Registry, RegistryKind, Requester};
 pub(super) use self::subjects::SchemaChoice;
+pub(crate) use self::table_values::value_decoders;
 use super::UserClient;
 
 pub(super) const MAX_CACHED_BYTES: usize = 64 << 20;
@@ -62,6 +66,7 @@ pub(super) struct Schemas {
     cache: SchemaCache,
     client: UserClient,
     kind: RegistryKind,
+    requester: Requester,
     runtime: Handle,
 }
 
@@ -70,9 +75,22 @@ impl Schemas {
     pub fn of(client: &UserClient, cache: SchemaCache) -> Option<Self> {
         Some(Self {
             kind: RegistryKind::of(client)?,
+            requester: Requester::User,
             cache,
             client: client.clone(),
             runtime: Handle::current(),
+        })
+    }
+
+    /// The schemas of all subjects. `cache` must not be that of any user.
+    fn of_broker(handler: &RequestHandler, cache: SchemaCache) -> Option<Self> {
+        let client = UserClient {
+            handler: handler.clone(),
+            peer: Peer::new("".into(), "".into()),
+        };
+        Some(Self {
+            requester: Requester::Broker,
+            ..Self::of(&client, cache)?
         })
     }
 
@@ -124,7 +142,7 @@ impl Schemas {
     }
 
     fn load(&self, id: SchemaId, subject: String) -> Result<Schema, LookupError> {
-        let registry = Registry::of(&self.client)?
+        let registry = Registry::of(&self.client, self.requester)?
             .ok_or_else(|| LookupError::Unavailable(format!("{URL} is not set")))?;
         // This thread may outlive the runtime, so it only waits for a task.
         let (sender, receiver) = tokio::sync::oneshot::channel();

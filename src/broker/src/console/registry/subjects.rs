@@ -15,7 +15,7 @@ use strandline_registry::topic_of;
 use strandline_security::authorizer::Resource;
 use strandline_types::acl::AclOperation;
 
-use super::client::{LookupError, Registry, URL};
+use super::client::{LookupError, Registry, Requester, URL};
 use crate::console::page::{name_filter, page_of};
 use crate::console::{ConsoleError, Reply, UserClient};
 
@@ -134,7 +134,9 @@ impl UserClient {
         let slot = READERS.take(self.user()).await;
         let client = self.clone();
         let opening = tokio::task::spawn_blocking(move || {
-            Ok::<_, LookupError>(Registry::of(&client)?.map(|registry| Reader { registry, slot }))
+            Ok::<_, LookupError>(
+                Registry::of(&client, Requester::User)?.map(|registry| Reader { registry, slot }),
+            )
         });
         Ok(opening
             .await

@@ -40,14 +40,7 @@ impl Step<'_> {
         (length, crc): (u64, u32),
         out: &mut (impl Write + Seek),
     ) -> Result<Option<String>, RecoveryError> {
-        let state = self.image.partition(partition);
-        let replicas = state.into_iter().flat_map(|state| &state.replicas);
-        let live = replicas
-            .filter(|broker| self.image.is_active(**broker))
-            .map(|broker| BatchSource::Replica(*broker));
-        let mut sources: Vec<_> = live
-            .chain([BatchSource::Bundles, BatchSource::RemoteSegments])
-            .collect();
+        let mut sources = self.sources_of(partition);
         // Compaction makes the sources differ, so each gets a turn as the preferred one.
         for _ in 0..sources.len() {
             out.rewind()?;
@@ -75,6 +68,16 @@ impl Step<'_> {
             sources.rotate_left(1);
         }
         self.check_sources_were_read().map(|()| None)
+    }
+
+    pub(super) fn sources_of(&self, partition: TopicIdPartition) -> Vec<BatchSource> {
+        let state = self.image.partition(partition);
+        let replicas = state.into_iter().flat_map(|state| &state.replicas);
+        let live = replicas
+            .filter(|broker| self.image.is_active(**broker))
+            .map(|broker| BatchSource::Replica(*broker));
+        live.chain([BatchSource::Bundles, BatchSource::RemoteSegments])
+            .collect()
     }
 
     /// Fails if a source was throttled in this step, because that source may have the batches.

@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use strandline_table::LogDecoder;
 use strandline_tiering::cost::SCRUB_RANGE_BYTES;
 use strandline_tiering::manifest::ManifestPage;
 use strandline_tiering::marker::read_marker;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideObject, replaced_by};
 use strandline_tiering::store::{RemoteStore, is_throttling};
-use strandline_tiering::upload::SegmentCheck;
+use strandline_tiering::upload::{SegmentCheck, check_stored};
 use strandline_types::sync::Mutex;
 use strandline_types::{Extent, ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata};
 use tokio::time::Instant;
@@ -174,9 +175,10 @@ async fn check(store: &RemoteStore, target: &Target) -> Result<Option<Finding>, 
     }
     let is_log = target.kind == ObjectKind::Log;
     let mut batches = is_log.then(batch_check);
+    let mut decoder = LogDecoder::default();
     let mut kept = Vec::new();
     let crc = stream(store, &object, 0..size, |part| {
-        batches.take_if(|batches| batches.check(part).is_err());
+        batches.take_if(|batches| check_stored(&mut decoder, batches, part).is_err());
         if kept.is_empty() || !is_log && size <= MAX_DECODED_BYTES {
             kept.extend_from_slice(part);
         }
@@ -188,7 +190,9 @@ async fn check(store: &RemoteStore, target: &Target) -> Result<Option<Finding>, 
     {
         return Ok(None);
     }
-    let is_segment = size > 0 && batches.is_some_and(|mut batches| batches.finish().is_ok());
+    let is_segment = size > 0
+        && decoder.finish().is_ok()
+        && batches.is_some_and(|mut batches| batches.finish().is_ok());
     let is_own_front = size < end && kept.starts_with(&target.entry.base_offset.to_be_bytes());
     let describes_another = |segment: &RemoteLogSegmentMetadata| {
         Some(segment.id) != ObjectKey::parse(&object.key).map(|key| key.id)

@@ -13,6 +13,7 @@
 //! | `copies` | finds the same batches in replicas, bundles and remote segments |
 //! | `repair` | writes log objects again, and has pages rebuilt |
 //! | `bundled` | replaces a faulty segment of a segment bundle |
+//! | `parquet` | replaces a faulty Parquet file |
 //! | `side` | rebuilds a side object from its log object |
 //! | `background`, `schedule` | the task that scrubs within a budget |
 //! | `segment_repair` | the task that repairs local segments |
@@ -22,6 +23,7 @@ pub(crate) mod background;
 mod bundled;
 mod copies;
 mod inspection;
+mod parquet;
 mod points;
 mod repair;
 mod report;

@@ -1,5 +1,5 @@
 //! Repairs log objects and manifest pages. A log object gets its exact bytes again under the same
-//! key, which also repairs the clones and restore points that name it.
+//! key, which also repairs the clones and restore points that name it. `parquet.rs` has the exception.
 //!
 //! Crash consistency: each object changes in one step. A well-formed segment under a wrong key is
 //! first copied to `quarantine/<length>-<checksum>`, where the repair of its own key finds it.
@@ -15,7 +15,9 @@ use strandline_metadata::config::storage_class;
 use strandline_tiering::manifest::{page_objects, rebuild_in};
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::restore_point::ObjectError;
-use strandline_types::{ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentMetadata, TopicId};
+use strandline_types::{
+    ObjectKey, ObjectKind, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId,
+};
 
 use super::Step;
 use super::inspection::{Finding, Target, batch_check, stream};
@@ -66,6 +68,7 @@ impl Step<'_> {
             }
         }
         // A side object needs its log object, and the markers in later segments.
+        let mut replaced = Vec::new();
         for kind in [ObjectKind::Log, ObjectKind::Side] {
             for Finding { target, fault, .. } in findings.iter_mut().rev() {
                 if target.kind != kind || fault.detail.is_some() {
@@ -75,14 +78,22 @@ impl Step<'_> {
                     _ if target.entry.bundle().is_some() => {
                         Box::pin(self.repair_bundled(&target.entry)).await
                     }
-                    ObjectKind::Log => self.repair_log(target).await,
+                    ObjectKind::Log => Box::pin(self.repair_log(target, &mut replaced)).await,
+                    _ if replaced.contains(&target.entry.id) => {
+                        Ok("the same source as its log object".into())
+                    }
                     _ => self.repair_side(target).await,
                 });
             }
         }
     }
 
-    async fn repair_log(&mut self, target: &Target) -> Result<String, RecoveryError> {
+    /// `replaced` gets the id of a segment that has left the metadata, with its side object.
+    async fn repair_log(
+        &mut self,
+        target: &Target,
+        replaced: &mut Vec<RemoteLogSegmentId>,
+    ) -> Result<String, RecoveryError> {
         let object = target.object();
         let recorded = target.recorded();
         let aside = quarantined(&object, recorded);
@@ -93,6 +104,11 @@ impl Step<'_> {
         // A clone's replicas never had the segments that it has borrowed.
         let partition =
             ObjectKey::parse(&object.key).map_or(target.entry.partition, |key| key.partition);
+        if target.entry.id.format().is_parquet() {
+            let source = self.replace_parquet(&target.entry, partition).await?;
+            replaced.push(target.entry.id);
+            return Ok(source);
+        }
         let scratch = self.scratch(recorded.0)?;
         let offset = target.entry.base_offset;
         let mut writer = scratch.reserved_writer();
@@ -181,7 +197,7 @@ impl Step<'_> {
         Ok(uploader.upload_object(object, bytes).await.map(drop)?)
     }
 
-    async fn check_writable(&self, object: &ObjectName) -> Result<(), RecoveryError> {
+    pub(super) async fn check_writable(&self, object: &ObjectName) -> Result<(), RecoveryError> {
         let (store, _) = self.store().locate(object)?;
         let quorum = &self.recovery.node.quorum;
         recheck(store, object.store.as_deref(), quorum, Purpose::Verify).await?;

@@ -6,13 +6,15 @@ use futures::FutureExt;
 use strandline_log::{AbortedTransaction, ProducerState};
 use strandline_metadata::config::TopicConfig;
 use strandline_metadata::features::{LEVEL_3, STRANDLINE_VERSION};
+use strandline_table::LogDecoder;
 use strandline_tiering::lineage::lineage_of;
 use strandline_tiering::manifest::ListedObject;
 use strandline_tiering::restore_point::{ObjectError, object_size, read_range};
 use strandline_tiering::side::{SideBuilder, SideObject};
 use strandline_tiering::store::{RemoteStore, is_throttling};
+use strandline_tiering::upload::SegmentFiles;
 use strandline_types::{
-    Contents, Extent, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata,
+    Contents, Extent, ObjectKey, ObjectKind, ObjectName, Offset, RemoteLogSegmentMetadata, TopicId,
 };
 use strandline_wire::batch::{BatchHeader, EndTransactionMarker, verify_crc};
 
@@ -71,8 +73,22 @@ impl TransactionScan {
         length: u64,
     ) -> Result<u32, ObjectError> {
         self.first_offset = None;
-        let crc = stream(store, object, 0..length, |part| self.add(part)).await?;
-        (!self.is_corrupt && self.rest.is_empty())
+        let mut decoder = LogDecoder::default();
+        let add = |part: &[u8]| {
+            if !self.is_corrupt {
+                decoder.push(part);
+            }
+            while let Some(batches) = decoder
+                .next_bytes()
+                .transpose()
+                .filter(|_| !self.is_corrupt)
+            {
+                self.is_corrupt = batches.is_err();
+                self.add(&batches.unwrap_or_default());
+            }
+        };
+        let crc = stream(store, object, 0..length, add).await?;
+        (!self.is_corrupt && self.rest.is_empty() && decoder.finish().is_ok())
             .then_some(crc)
             .ok_or_else(|| ObjectError::Corrupt(object.clone()))
     }
@@ -221,11 +237,27 @@ impl Step<'_> {
         scratch: &Scratch,
         scan: TransactionScan,
     ) -> Result<SideBuilder, RecoveryError> {
+        let topic_id = uploaded.partition.topic_id;
+        let (files, check) = self.side_sources(entry, topic_id, scratch, scan).await?;
+        let topic = self.image.topic_by_id(topic_id).map(|topic| &*topic.name);
+        let uploader = &self.recovery.tier.uploader;
+        let building = uploader.side_sections(uploaded, &files, check, topic);
+        let partitions = &self.recovery.partitions;
+        Ok(unless_hung(partitions, scratch.log_dir(), building.map(Ok)).await??)
+    }
+
+    /// The inputs of an upload of `entry` by the topic with this id.
+    pub(super) async fn side_sources(
+        &mut self,
+        entry: &RemoteLogSegmentMetadata,
+        topic_id: TopicId,
+        scratch: &Scratch,
+        scan: TransactionScan,
+    ) -> Result<(SegmentFiles, Box<BatchCheck>), RecoveryError> {
         let tier = &self.recovery.tier;
         let aborted = self.aborted_transactions(entry, scan).await?;
         let remote = self.image.remote_log(entry.partition);
         let remote = remote.cloned().unwrap_or_default();
-        let topic_id = uploaded.partition.topic_id;
         let topic = self.image.topic_by_id(topic_id).map(|topic| &*topic.name);
         let is_compacted = topic.is_some_and(|name| {
             TopicConfig::resolve(self.image.topic_configs(name), &self.recovery.node.config())
@@ -251,10 +283,7 @@ impl Step<'_> {
             producers_after: None,
             compacted: is_compacted.then_some(Compacted { topic_id, aborted }),
         });
-        let uploader = &tier.uploader;
-        let building = uploader.side_sections(uploaded, &files, Box::new(check), topic);
-        let partitions = &self.recovery.partitions;
-        Ok(unless_hung(partitions, scratch.log_dir(), building.map(Ok)).await??)
+        Ok((files, Box::new(check)))
     }
 
     /// No recorded checksum covers a marker, so only the leader and the remote segments are read.

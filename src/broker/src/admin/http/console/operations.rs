@@ -69,6 +69,7 @@ pub(super) async fn run(
             describe_topic,
             describe_partitions,
             preview_deletion,
+            describe_table,
             preview_record_deletion,
             describe_settings,
             preview_setting,

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::{GetOptions, GetRange, GetResult};
 use strandline_log::decode_leader_epochs;
+use strandline_table::LogDecoder;
 use strandline_tiering::restore::{ListedUpload, SegmentCondition};
 use strandline_tiering::side::{SectionKind, SideObject};
 use strandline_tiering::store::RemoteStore;
-use strandline_tiering::upload::{CopyMemory, SegmentCheck};
+use strandline_tiering::upload::{CopyMemory, SegmentCheck, check_stored};
 use strandline_types::{
     BrokerId, Contents, EpochStart, Extent, ObjectKind, ObjectName, RemoteLogSegmentMetadata,
     RemoteLogSegmentState,
@@ -178,17 +179,20 @@ async fn walk_log(
         index_interval_bytes: u64::MAX,
         ..Claimed::default()
     });
+    let mut decoder = LogDecoder::default();
     let mut checked = Ok(());
     let mut crc = 0;
     let range = upload.extent(ObjectKind::Log, 0).range();
     let written_ms = read(stores, upload.object(ObjectKind::Log), range, |part| {
         if checked.is_ok() {
-            (checked, crc) = (check.check(part), crc32c::crc32c_append(crc, part));
+            checked = check_stored(&mut decoder, &mut check, part);
+            crc = crc32c::crc32c_append(crc, part);
         }
         Ok(())
     })
     .await?;
-    let walked = match checked.and_then(|()| check.finish()) {
+    let ended = checked.and_then(|()| decoder.finish().map_err(|e| (length, e.to_string())));
+    let walked = match ended.and_then(|_| check.finish()) {
         Ok(walked) => walked,
         Err((position, reason)) => return Ok(Err(format!("{reason} at byte {position}"))),
     };

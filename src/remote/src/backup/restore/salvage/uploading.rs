@@ -7,6 +7,7 @@ use std::path::Path;
 
 use futures::{StreamExt, TryStreamExt};
 use strandline_node::runtime::clock::now_ms;
+use strandline_table::LogDecoder;
 use strandline_tiering::lineage::lineage_of;
 use strandline_tiering::manifest::{ManifestPage, entry_of, plan_page};
 use strandline_tiering::restore::SalvagedLog;
@@ -50,7 +51,8 @@ pub async fn complete(
         .await
 }
 
-/// Makes an ordinary upload of a log object that has no usable side object.
+/// Makes an ordinary upload of a log object that has no usable side object. The result is a plain
+/// segment, whichever format the object has.
 async fn upload_again(
     entry: &mut RemoteLogSegmentMetadata,
     lineage: &[EpochStart],
@@ -64,10 +66,17 @@ async fn upload_again(
     let mut file = File::create(scratch).map_err(failed)?;
     for (extent, _) in entry.extents() {
         let object = entry.object_of(extent, ObjectKind::Log);
-        read(&uploader.store, object, extent.range(), |part| {
-            file.write_all(part).map_err(failed)
+        let changed = |_| SalvageError::Changed(object.clone());
+        let mut decoder = LogDecoder::default();
+        read(&uploader.store, object.clone(), extent.range(), |part| {
+            decoder.push(part);
+            while let Some(batches) = decoder.next_bytes().map_err(changed)? {
+                file.write_all(&batches).map_err(failed)?;
+            }
+            Ok(())
         })
         .await?;
+        decoder.finish().map_err(changed)?;
     }
     let files = scratch_files(scratch.to_owned(), &[]);
     let mut lineage = lineage.to_vec();

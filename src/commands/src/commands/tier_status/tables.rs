@@ -1,0 +1,130 @@
+//! The lines of `tier status` about Iceberg tables and conversions.
+
+use indicatif::HumanBytes;
+use strandline_broker::operations::TableStatus;
+
+use super::duration;
+use super::screen::{counted, some_of};
+use crate::http_get::{Pages, body_of_success};
+
+const ROUTE: &str = "/tier/tables";
+
+/// Adds a warning for each table that lacks offsets or was not read. An earlier release has no tables.
+pub(super) async fn read(
+    pages: &Pages,
+    topic: Option<&str>,
+    warnings: &mut Vec<String>,
+) -> Vec<TableStatus> {
+    let address = pages.live_address().await;
+    let tables = match pages.get(address, ROUTE).await {
+        Ok((404, _)) => Ok(Vec::new()),
+        response => response
+            .and_then(|response| body_of_success(address, ROUTE, response))
+            .and_then(|body| serde_json::from_str(&body).map_err(|error| error.to_string())),
+    };
+    let mut tables: Vec<TableStatus> = tables.unwrap_or_else(|reason| {
+        warnings.push(format!("the tables were not checked: {reason}"));
+        Vec::new()
+    });
+    tables.retain(|status| topic.is_none_or(|topic| topic == status.topic));
+    warnings.extend(tables.iter().filter_map(warning));
+    tables
+}
+
+fn warning(status: &TableStatus) -> Option<String> {
+    let topic = &status.topic;
+    if let Some(error) = &status.error {
+        return Some(format!("the table of {topic} was not read: {error}"));
+    }
+    let (first, others) = status.table.as_ref()?.missing_offsets.split_first()?;
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(" (and {})", counted(count, "other range")),
+    };
+    Some(format!(
+        "the table of {topic} lacks the offsets {}..{} of partition {}, because {}{more}",
+        first.start_offset, first.end_offset, first.partition, first.reason
+    ))
+}
+
+fn ratio(segment_bytes: u64, file_bytes: u64) -> String {
+    if file_bytes == 0 {
+        return String::new();
+    }
+    let share = file_bytes as f64 / segment_bytes.max(1) as f64;
+    format!(", {share:.2} of their size as segments")
+}
+
+/// The segments that do not have their topic's format yet.
+fn unconverted(status: &TableStatus) -> u64 {
+    match &status.table {
+        Some(table) => table.plain_segments,
+        None if status.has_table => status.segments.saturating_sub(status.parquet_segments),
+        None => status.parquet_segments,
+    }
+}
+
+/// A line or two for each topic.
+pub(super) fn details(tables: &[TableStatus], now_ms: i64) -> Vec<String> {
+    let mut lines = Vec::new();
+    for status in tables {
+        let topic = &status.topic;
+        if let Some(table) = &status.table {
+            let ends = table.end_offsets.iter();
+            let ends =
+                some_of(ends.map(|(partition, end)| format!("{end} in {topic}-{partition}")));
+            let ends = if table.end_offsets.is_empty() {
+                String::new()
+            } else {
+                format!("; ends at {ends}")
+            };
+            lines.push(format!(
+                "table {topic}: {} in {}, {}{}{ends}; written {} ago",
+                counted(table.rows as usize, "row"),
+                counted(table.files as usize, "file"),
+                HumanBytes(table.file_bytes),
+                ratio(table.segment_bytes, table.file_bytes),
+                duration(now_ms.saturating_sub(table.updated_ms).max(0)),
+            ));
+        } else if status.has_table && status.error.is_none() {
+            lines.push(format!("table {topic}: not written yet"));
+        }
+        if let left @ 1.. = unconverted(status) {
+            let format = if status.has_table {
+                "parquet"
+            } else {
+                "segment"
+            };
+            let segments = counted(status.segments as usize, "segment");
+            lines.push(format!(
+                "conversion of {topic} to {format}: {left} of {segments} left"
+            ));
+        }
+    }
+    lines
+}
+
+/// At most two lines for all topics.
+pub(super) fn totals(tables: &[TableStatus]) -> Vec<String> {
+    let mut lines = Vec::new();
+    let count = tables.iter().filter(|status| status.has_table).count();
+    if count > 0 {
+        let summaries = || tables.iter().filter_map(|status| status.table.as_ref());
+        let file_bytes = summaries().map(|table| table.file_bytes).sum();
+        let segment_bytes = summaries().map(|table| table.segment_bytes).sum();
+        lines.push(format!(
+            "tables:    {} in {}{}",
+            HumanBytes(file_bytes),
+            counted(count, "table"),
+            ratio(segment_bytes, file_bytes)
+        ));
+    }
+    let converting = || tables.iter().filter(|status| unconverted(status) > 0);
+    if let left @ 1.. = converting().map(unconverted).sum::<u64>() {
+        let topics: Vec<_> = converting().map(|status| status.topic.clone()).collect();
+        let topics = some_of(topics.into_iter());
+        let segments = counted(left as usize, "segment");
+        lines.push(format!("to convert: {segments} of {topics}"));
+    }
+    lines
+}

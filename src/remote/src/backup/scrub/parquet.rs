@@ -1,0 +1,154 @@
+//! Repairs a Parquet file by replacing it with a plain segment, which the leader then converts. An
+//! encoder need not write the same bytes twice, so the file cannot be written again under its key.
+//! Clones and earlier restore points keep the fault.
+//!
+//! Crash consistency: the replacement is announced only after its upload, because the leader abandons
+//! the announcements that are not its own. A crash in between leaves two orphans.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::FileExt;
+
+use futures::FutureExt;
+use strandline_metadata::controller::{Replacement, TierAction, TierRequest};
+use strandline_tiering::merge::output_of;
+use strandline_tiering::table::facts_of;
+use strandline_types::{
+    EpochStart, LeaderEpoch, ObjectKind, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    TopicIdPartition,
+};
+use strandline_wire::batch::{split_batches, verify_crc};
+use uuid::Uuid;
+
+use super::Step;
+use super::repair::{no_copy, no_leader, storage_class_of};
+use super::side::TransactionScan;
+use crate::hung_disk::unless_hung;
+use crate::{RecoveryError, Scratch};
+
+const SCAN_BYTES: u64 = 4 << 20;
+
+impl Step<'_> {
+    /// `source` is the partition that has written the file. Returns the source of the batches.
+    pub(super) async fn replace_parquet(
+        &mut self,
+        entry: &RemoteLogSegmentMetadata,
+        source: TopicIdPartition,
+    ) -> Result<String, RecoveryError> {
+        let recovery = self.recovery;
+        let (scratch, bytes, found_in) = match self.copy_original(entry, source).await? {
+            Some(copy) => copy,
+            None => self.copy_every_offset(entry, source).await?,
+        };
+        let scan = scan_of(&scratch, bytes)?;
+        let topic_id = entry.partition.topic_id;
+        let (files, check) = self.side_sources(entry, topic_id, &scratch, scan).await?;
+        let image = recovery.image();
+        let state = image.partition(entry.partition).ok_or_else(no_leader)?;
+        let leader = (state.leader.ok_or_else(no_leader)?, state.leader_epoch);
+        let class = storage_class_of(&image, topic_id);
+        let uploader = recovery.tier.uploader.with_storage_class(class);
+        let inputs = std::slice::from_ref(entry);
+        let id = RemoteLogSegmentId(Uuid::new_v4());
+        let started = output_of(inputs, id, leader, uploader.planned(bytes)).ok_or_else(no_copy)?;
+        self.check_writable(&ObjectName {
+            store: uploader.store_id.clone(),
+            key: started.key(ObjectKind::Log),
+        })
+        .await?;
+        let topic = image.topic_by_id(topic_id).map(|topic| &*topic.name);
+        let upload = Box::pin(uploader.upload_named(&started, &files, check, topic));
+        let output = unless_hung(&recovery.partitions, scratch.log_dir(), upload.map(Ok)).await??;
+        let mut actions = Vec::new();
+        let current = recovery.image();
+        let log = current.remote_log(entry.partition);
+        let pages = log.into_iter().flat_map(|log| log.readable());
+        for page in pages.filter(|one| one.page().is_some()) {
+            if (page.base_offset..page.end_offset).contains(&entry.base_offset) {
+                let segments = recovery.tier.page(page).await?.left(page).to_vec();
+                actions.push(TierAction::ExpandPage(page.clone(), segments));
+            }
+        }
+        // With the announcement first, the collector deletes the objects if a later step fails.
+        actions.insert(0, TierAction::StartRewrite(started));
+        actions.push(TierAction::Replace(Replacement::of(inputs, output)));
+        for action in actions {
+            let request = TierRequest::new(&image, entry.partition, leader, action);
+            recovery.node.quorum.submit(request.into()).await?;
+        }
+        Ok(found_in)
+    }
+
+    /// The segment from which the file was made, by its recorded checksum.
+    async fn copy_original(
+        &mut self,
+        entry: &RemoteLogSegmentMetadata,
+        source: TopicIdPartition,
+    ) -> Result<Option<(Scratch, u64, String)>, RecoveryError> {
+        let facts = facts_of(&self.recovery.tier.reader.cache, entry).await;
+        let Some(facts) = self.of_source(facts).flatten() else {
+            return Ok(None);
+        };
+        let scratch = self.scratch(facts.segment_bytes)?;
+        let recorded = (facts.segment_bytes, facts.segment_crc);
+        let mut writer = scratch.reserved_writer();
+        let copying = self.copy_batches(source, entry.base_offset, recorded, &mut writer);
+        let found_in = copying.await?;
+        Ok(found_in.map(|found_in| (scratch, facts.segment_bytes, found_in)))
+    }
+
+    /// Batches with a record for every offset, in the entry's epochs. Those are the entry's records,
+    /// unless compaction has removed some from it.
+    async fn copy_every_offset(
+        &mut self,
+        entry: &RemoteLogSegmentMetadata,
+        source: TopicIdPartition,
+    ) -> Result<(Scratch, u64, String), RecoveryError> {
+        let log = self.image.remote_state(entry.partition);
+        let state = log.and_then(|log| log.tiering()).unwrap_or_default();
+        if state.compaction.is_some() {
+            return Err(no_copy());
+        }
+        let sources = self.sources_of(source);
+        let mut scratch = self.scratch(0)?;
+        let mut used = BTreeSet::new();
+        let mut bytes = 0;
+        let mut next = entry.base_offset.max(state.log_start_offset);
+        while next < entry.end_offset {
+            let Some((found_in, batches, _)) = self.read_any(&sources, source, next).await else {
+                return self.check_sources_were_read().and(Err(no_copy()));
+            };
+            used.insert(found_in.to_string());
+            for (at, header) in split_batches(&batches).map_while(Result::ok) {
+                if next >= entry.end_offset {
+                    break;
+                }
+                let batch = batches.get(at..at + header.size()).ok_or_else(no_copy)?;
+                let least = if bytes == 0 { entry.base_offset } else { next };
+                let epoch = EpochStart::epoch_at(&entry.segment_leader_epochs, next);
+                let fits = (least..=next).contains(&header.base_offset)
+                    && header.end_offset() <= entry.end_offset
+                    && !header.lacks_records()
+                    && epoch == Some(LeaderEpoch(header.partition_leader_epoch));
+                if !fits || verify_crc(&header, batch).is_err() {
+                    return Err(no_copy());
+                }
+                scratch.write_all(batch)?;
+                bytes += batch.len() as u64;
+                next = header.end_offset();
+            }
+        }
+        Ok((scratch, bytes, Vec::from_iter(used).join(", ")))
+    }
+}
+
+fn scan_of(scratch: &Scratch, bytes: u64) -> std::io::Result<TransactionScan> {
+    let mut scan = TransactionScan::default();
+    for position in (0..bytes).step_by(SCAN_BYTES as usize) {
+        let mut part = vec![0; SCAN_BYTES.min(bytes - position) as usize];
+        let read = move |file: &File| file.read_exact_at(&mut part, position).map(|()| part);
+        scan.add(&scratch.with_file(read)?);
+    }
+    Ok(scan)
+}

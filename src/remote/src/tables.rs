@@ -1,0 +1,269 @@
+//! Runs the publishers of the Iceberg tables (`tiering::table`), and reports the tables to operators.
+//!
+//! The broker that collects garbage publishes every table. Each table has a task of its own, so a
+//! large or a failing one delays no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use serde::{Deserialize, Serialize};
+use strandline_metadata::ClusterImage;
+use strandline_metadata::config::keys;
+use strandline_node::Node;
+use strandline_node::runtime::clock::now_ms;
+use strandline_node::tasks::{Scope, Task};
+use strandline_tiering::ownership::Purpose;
+use strandline_tiering::store::RemoteStore;
+use strandline_tiering::table::{
+    PublishedTable, Publisher, TableError, TableSummary, drop_other_tables, load_table,
+};
+use strandline_types::TopicId;
+use strandline_types::sync::Mutex;
+use thiserror::Error;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{OwnershipError, Tier, recheck};
+
+/// A publisher looks this often whether its interval has become shorter, and retries after this time.
+const TICK: Duration = Duration::from_secs(5);
+const STATUSES_AT_ONCE: usize = 16;
+
+#[derive(Debug, Error)]
+pub enum PublishError {
+    #[error(transparent)]
+    Table(#[from] TableError),
+    #[error(transparent)]
+    Ownership(#[from] OwnershipError),
+    #[error("the table of {0} is not up to date: {1}")]
+    OfTopic(Arc<str>, Arc<Self>),
+}
+
+struct RunningPublisher {
+    topic: Arc<str>,
+    /// Of the last update.
+    error: Arc<Mutex<Option<Arc<PublishError>>>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+pub struct TablePublishing {
+    node: Arc<Node>,
+    tier: Arc<Tier>,
+    publishers: BTreeMap<TopicId, RunningPublisher>,
+    /// The image from which `publishers` follow. `None` while another broker publishes.
+    seen: Option<Arc<ClusterImage>>,
+    /// The bucket may have a table whose topic no longer has one.
+    has_dropped_tables: bool,
+}
+
+impl TablePublishing {
+    pub fn new(node: Arc<Node>, tier: Arc<Tier>) -> Self {
+        Self {
+            node,
+            tier,
+            publishers: BTreeMap::new(),
+            seen: None,
+            has_dropped_tables: false,
+        }
+    }
+
+    fn follow(&mut self, image: Arc<ClusterImage>) {
+        let topics: BTreeMap<_, _> = image.table_topics().map(|t| (t.id, &t.name)).collect();
+        // Parquet files outlive their table, so a cluster without any has nothing to list.
+        self.has_dropped_tables |= match self.seen {
+            Some(_) => self.publishers.keys().any(|id| !topics.contains_key(id)),
+            None => !topics.is_empty() || !topics_with_parquet(&image).is_empty(),
+        };
+        self.publishers.retain(|id, _| topics.contains_key(id));
+        for (id, name) in topics {
+            self.publishers.entry(id).or_insert_with(|| {
+                let error = Arc::default();
+                let work = publish(self.node.clone(), self.tier.clone(), id, Arc::clone(&error));
+                RunningPublisher {
+                    topic: name.clone(),
+                    error,
+                    _task: self.tier.spawn(work),
+                }
+            });
+        }
+        self.seen = Some(image);
+    }
+
+    async fn drop_tables(&self) -> Result<(), PublishError> {
+        let tier = &self.tier;
+        for (id, store) in tier.store.all().filter(|(_, store)| store.is_owned()) {
+            let is_own = id == tier.uploader.store_id.as_deref();
+            let is_kept = |topic| is_own && self.node.quorum.image().has_table(topic);
+            drop_other_tables(store, is_kept, Box::pin(confirm(&self.node, id, store))).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Task for TablePublishing {
+    const NAME: &str = "tables";
+    const SCOPE: Scope = Scope::FirstBroker;
+    const BACKOFF: Option<(Duration, Duration)> =
+        Some((Duration::from_secs(1), Duration::from_secs(10)));
+    /// A store that fails for a moment only delays a table.
+    const QUIET_FAILURES: u32 = 5;
+    type Error = PublishError;
+
+    async fn run(&mut self, node: &Node) -> Result<(), PublishError> {
+        let image = node.quorum.image();
+        if !self.tier.is_owned() || image.recovery().is_read_only() {
+            self.stand_by();
+            return Ok(());
+        }
+        if !self
+            .seen
+            .as_ref()
+            .is_some_and(|seen| Arc::ptr_eq(seen, &image))
+        {
+            self.follow(image);
+        }
+        if self.has_dropped_tables {
+            self.drop_tables().await?;
+            self.has_dropped_tables = false;
+        }
+        let failed = self.publishers.values().find_map(|publisher| {
+            let error = publisher.error.lock().clone()?;
+            Some(PublishError::OfTopic(publisher.topic.clone(), error))
+        });
+        failed.map_or(Ok(()), Err)
+    }
+
+    fn stand_by(&mut self) {
+        self.publishers.clear();
+        self.seen = None;
+    }
+}
+
+/// No snapshot of the quorum names a table's metadata, so their deletion needs no new generation.
+async fn confirm(node: &Node, id: Option<&str>, store: &RemoteStore) -> Result<(), PublishError> {
+    recheck(store, id, &node.quorum, Purpose::Verify).await?;
+    Ok(())
+}
+
+/// Never returns.
+async fn publish(
+    node: Arc<Node>,
+    tier: Arc<Tier>,
+    topic: TopicId,
+    error: Arc<Mutex<Option<Arc<PublishError>>>>,
+) {
+    let duration = |key| Duration::from_millis(node.config().number_of(key).max(0) as u64);
+    let mut publisher = Publisher::new(topic);
+    loop {
+        let updating = async {
+            let image = node.quorum.image();
+            if !image.has_table(topic) || !node.is_first_broker() {
+                return Ok(());
+            }
+            publisher.update(&tier.tables, &image, now_ms()).await?;
+            let expired = publisher.expired(duration(keys::STRANDLINE_TABLE_FILE_RETENTION_MS));
+            let id = tier.uploader.store_id.as_deref();
+            if let Some(store) = tier.store.named(id).filter(|_| !expired.is_empty()) {
+                confirm(&node, id, store).await?;
+                publisher.delete(&tier.tables, expired).await?;
+            }
+            Ok(())
+        };
+        let result: Result<(), PublishError> = updating.await;
+        let has_failed = result.is_err();
+        *error.lock() = result.err().map(Arc::new);
+        let ended = Instant::now();
+        while let Some(left) =
+            duration(keys::STRANDLINE_TABLE_INTERVAL_MS).checked_sub(ended.elapsed())
+        {
+            tokio::time::sleep(left.min(TICK)).await;
+            if has_failed {
+                break;
+            }
+        }
+    }
+}
+
+/// The topics that have a Parquet file in any state.
+fn topics_with_parquet(image: &ClusterImage) -> BTreeSet<TopicId> {
+    let logs = image.remote_logs();
+    let logs = logs.filter(|(_, log)| log.segments().any(|e| e.id.format().is_parquet()));
+    logs.map(|(partition, _)| partition.topic_id).collect()
+}
+
+/// A topic that has a table, or whose Parquet files are being converted back.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableStatus {
+    pub topic: String,
+    pub has_table: bool,
+    /// The URL of the table's folder.
+    pub location: Option<String>,
+    /// `None` before the first version, and with an `error`.
+    pub table: Option<TableSummary>,
+    pub error: Option<String>,
+    /// The remote segments, and at most how many of them are Parquet files.
+    pub segments: u64,
+    pub parquet_segments: u64,
+}
+
+impl Tier {
+    /// The current version of a topic's table. Call this on the store's threads.
+    #[doc(hidden)]
+    pub async fn table(&self, topic: TopicId) -> Result<Option<PublishedTable>, TableError> {
+        load_table(&self.tables, topic).await
+    }
+
+    /// Of the topics for which `is_wanted` holds, by name. Call this on the store's threads.
+    #[doc(hidden)]
+    pub async fn table_statuses(
+        &self,
+        image: &ClusterImage,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<TableStatus> {
+        let mut ids = topics_with_parquet(image);
+        ids.extend(image.table_topics().map(|topic| topic.id));
+        let topics = ids.into_iter().filter_map(|id| image.topic_by_id(id));
+        let topics = topics.filter(|topic| is_wanted(&topic.name));
+        let reads: Vec<_> = topics
+            .map(|topic| self.table_status(image, topic.id, &topic.name))
+            .collect();
+        let reads = futures::stream::iter(reads).buffer_unordered(STATUSES_AT_ONCE);
+        let mut statuses: Vec<_> = reads.collect().await;
+        statuses.retain(|status| status.has_table || status.parquet_segments > 0);
+        statuses.sort_by(|a, b| a.topic.cmp(&b.topic));
+        statuses
+    }
+
+    async fn table_status(&self, image: &ClusterImage, id: TopicId, name: &str) -> TableStatus {
+        let mut status = TableStatus {
+            topic: name.to_owned(),
+            has_table: image.has_table(id),
+            ..TableStatus::default()
+        };
+        let entries = image
+            .remote_states_of(id)
+            .flat_map(|(_, log)| log.readable());
+        for entry in entries.filter(|entry| !entry.is_gap()) {
+            status.segments += entry.segment_count();
+            if entry.id.format().is_parquet() {
+                status.parquet_segments += entry.segment_count();
+            }
+        }
+        if status.has_table {
+            match self.table(id).await {
+                Ok(table) => {
+                    let location = |table: &PublishedTable| {
+                        Some(table.metadata.get("location")?.as_str()?.to_owned())
+                    };
+                    status.location = table.as_ref().and_then(location);
+                    status.table = table.as_ref().and_then(PublishedTable::summary);
+                }
+                Err(error) => status.error = Some(error.to_string()),
+            }
+        }
+        status
+    }
+}
