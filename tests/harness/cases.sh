@@ -7,6 +7,16 @@ install_minio || exit 1
 GIVEN_STRANDLINE=${STRANDLINE:-} GIVEN_LOAD=${LOAD:-}
 export MINIO=$CACHE/bin/minio LOAD=${LOAD:-$ROOT/target/debug/load}
 
+# The consumers and the readers of Iceberg tables in tests/compat/reader.
+install_record_readers() {
+    local venv=$CACHE/python-tables requirements=$COMPAT/reader/requirements.txt
+    cmp -s "$requirements" "$venv/requirements.txt" || {
+        rm -rf "$venv" && python3 -m venv "$venv" && "$venv/bin/pip" install -q -r "$requirements" && cp "$requirements" "$venv"
+    } || return 1
+    install_kafka && install_jars iceberg iceberg && install_node_client kafkajs &&
+        go build -C "$COMPAT/reader" -o "$CACHE/bin/franz-records" ./records
+}
+
 # run_case FILE [ARGUMENT]…
 run_case() {
     # The end of a PID namespace ends all its processes.

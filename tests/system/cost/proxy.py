@@ -1,4 +1,4 @@
-"""Counts the requests to MinIO by their price class and the bytes, delays GETs, and looks into the bucket."""
+"""Counts the requests to MinIO by their price class and the bytes, delays and throttles GETs, and looks into the bucket."""
 
 import collections
 import contextlib
@@ -29,6 +29,11 @@ class Proxy:
         self.relay_delays = {}
         # The seconds that replace the delay of each hundredth PUT and GET of a relay object.
         self.relay_tail = 0.0
+        # Gets the method and the target of each request, which waits for its return.
+        self.watch = lambda _method, _target: None
+        # Limits all downloads together.
+        self.bytes_per_second = None
+        self.busy_until = 0.0
         self.store = boto3.client("s3", endpoint_url=ENDPOINT, aws_access_key_id=KEY[0], aws_secret_access_key=KEY[1])
         threading.Thread(target=self.serve, args=[socket.create_server(("127.0.0.1", 9001), backlog=1024)], daemon=True).start()
 
@@ -75,6 +80,7 @@ class Proxy:
                         self.counts["relay tail"] += 1
                         delay = self.relay_tail
             time.sleep(delay)
+            self.watch(method, target)
             server.sendall(head + line)
             while length and (block := stream.read(min(length, BLOCK))):
                 server.sendall(block)
@@ -91,8 +97,16 @@ class Proxy:
             while length := os.splice(server.fileno(), inlet, BLOCK):
                 with self.lock:
                     self.downloaded += length
+                self.throttle(length)
                 while length:
                     length -= os.splice(outlet, client.fileno(), length)
+
+    def throttle(self, length):
+        if rate := self.bytes_per_second:
+            with self.lock:
+                # A late thread may catch up by one block.
+                due = self.busy_until = max(self.busy_until, time.monotonic() - BLOCK / rate) + length / rate
+            time.sleep(max(0, due - time.monotonic()))
 
 
 def price_class(method, target):

@@ -21,6 +21,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 from cluster import Cluster, main, measured, metric
 from fetcher import Fetcher
 from machine import STRANDLINE, Machine, page, sh, wait_for
+from parquet_topics import NO_BUNDLES, PARQUET, wait_for_table
 from proxy import Proxy
 from topics import REMOTE, cpu_by_program, cpu_seconds, cpu_since, offload, peak_megabytes, producer_of, send
 
@@ -35,7 +36,6 @@ CLIENTS = {
 }
 NO_DISK_CACHE = "strandline.remote.cache.bytes=0"
 DISK_CACHE = f"strandline.remote.cache.bytes={10 << 30}"
-NO_BUNDLES = "strandline.remote.bundle.segment.bytes=0"
 # The memory cache, the responses, and an allowance for the rest of the process, in MiB.
 MEMORY_BOUND = (256 + 128 + 128) * 1.048576
 Topic = collections.namedtuple("Topic", "name partitions records record_bytes")
@@ -177,6 +177,26 @@ def segments(machine, proxy):
         restart(cluster, NO_DISK_CACHE)
         assert fetch(cluster, proxy, topic._replace(records=records + 1)).gets <= 20
         consume(cluster, topic._replace(records=records + 1))
+
+
+def parquet_scale(machine: Machine, proxy: Proxy) -> None:
+    """Each partition has 3 MB that shrink to about half. The bytes of a replay are compared with the stored ones."""
+    cluster = start(machine, proxy, f"strandline.table.interval.ms=1000\nstrandline.remote.cache.memory.bytes={32 << 20}")
+    requests = []
+    for count in (6, 60):
+        topic = Topic(f"parquet-{count}", count, 600, 5000)
+        cluster.create(topic.name, count, f"{REMOTE} {PARQUET} flush.messages=1000000000")
+        places = itertools.product(range(count), range(topic.records))
+        records = ((place[0], None, struct.pack(">II", *place) + os.urandom(2496).hex().encode()) for place in places)
+        send(producer_of(cluster, {"batch.size": 100000}), topic.name, records)
+        # Only the uploads of segments count, because the versions of a table follow the clock.
+        puts = []
+        proxy.watch = lambda method, target, puts=puts: method in ("PUT", "POST") and "/segments/" in target and puts.append(target)
+        offload(cluster, topic.name)
+        assert wait_for_table(cluster, topic.name)["rows"] == count * topic.records
+        measured(f"{topic.name}: {len(puts)} PUTs of segments")
+        requests.append((len(puts), replay(cluster, proxy, topic).gets))
+    assert all(0 < large <= 10 * small * 1.5 for small, large in zip(*requests, strict=True))
 
 
 def in_time_order(cluster: Cluster, topic: Topic, lead_bytes: float) -> int:
@@ -365,5 +385,6 @@ def disk(machine, proxy):
     assert measure(cluster, proxy, "the replay", 5000 * MB, lambda: consume(cluster, topic)).downloaded <= 1.2
 
 
-SCENARIOS = {one.__name__: one for one in (partitions, keys, segments, patterns, pattern_speeds, clients, speeds, outage, disk)}
+ALL = (partitions, keys, segments, parquet_scale, patterns, pattern_speeds, clients, speeds, outage, disk)
+SCENARIOS = {one.__name__: one for one in ALL}
 main(lambda machine: SCENARIOS[sys.argv[2]](machine, Proxy()))
