@@ -16,6 +16,8 @@ interface Operations {
   list_topics: [{ filter?: string; internal?: boolean; sort?: string; page?: number }, Paged & Warned & Deniable & { topics: Topic[] }];
   describe_topic: [{ topic: string }, Warned & { topic: Topic; denials: Record<TopicAction, Denial> }];
   describe_partitions: [{ topic: string; page: number }, Paged & Warned & { partitions: Partition[]; tiered: boolean }];
+  /** Null for a topic that has no table and no Parquet files. */
+  describe_table: [{ topic: string }, TableStatus | null];
   create_topic: [{ topic: string; partitions?: number; replication_factor?: number; settings: Record<string, string> }, Empty];
   add_partitions: [{ topic: string; topic_id: string; partitions: number }, Empty];
   preview_record_deletion: [{ topic: string; partition?: number; before: Seek }, RecordDeletion];
@@ -166,6 +168,32 @@ interface Layout {
   local_deletion: string | null;
   deletion: string;
   last_error: string | null;
+}
+
+interface TableStatus {
+  topic: string;
+  /** False while the Parquet files are converted back. */
+  has_table: boolean;
+  location: string | null;
+  /** Null before the first version, and with an `error`. */
+  table: TableSummary | null;
+  error: string | null;
+  /** The remote segments, and at most how many of them are Parquet files. */
+  segments: number;
+  parquet_segments: number;
+}
+
+/** Every end offset is exclusive. */
+interface TableSummary {
+  updated_ms: number;
+  rows: number;
+  files: number;
+  file_bytes: number;
+  /** The bytes that the files would have as plain segments. */
+  segment_bytes: number;
+  plain_segments: number;
+  end_offsets: Record<number, number>;
+  missing_offsets: { partition: number; start_offset: number; end_offset: number; reason: string }[];
 }
 
 type SettingsOwner = { topic: string } | { broker: number };
@@ -327,6 +355,7 @@ interface Cost extends Paged {
     period_seconds: number;
     missing: string[];
     relay_notes: string[];
+    format_notes: string[];
     what_if: Record<string, string>;
     dollars_per_month: number;
     other_dollars_per_month: number;

@@ -81,6 +81,46 @@ test("a what-if changes the projection and no setting", async ({ page, ui, broke
   await ui.sees("not KEY=VALUE");
 });
 
+test("a what-if prices Parquet, and a converted topic shows its table", async ({ page, ui, ownBroker }) => {
+  const broker = await ownBroker.start("--override", "strandline.table.interval.ms=500");
+  const setFormat = (format) => broker.tool("configs", `--alter --topic clicks --add-config strandline.remote.format=${format}`);
+  broker.tool("topics", "--create --topic clicks --partitions 1 --config segment.bytes=1048576");
+  broker.produce(
+    "clicks",
+    Array.from({ length: 12_000 }, (_, id) => `user-${id % 50}\t${"/shop/basket ".repeat(10)}${id}`),
+  );
+  await expect.poll(() => broker.offsets("clicks", "latest-tiered")[0]).toBeGreaterThan(0);
+  const rows = broker.offsets("clicks", "latest-tiered")[0] + 1;
+
+  await ui.open(broker, "topic?name=clicks&tab=cost");
+  await ui.enter({ "Remote format": "Parquet" });
+  await ui.click("What if?");
+  await ui.sees(/as Parquet, clicks has 0\.\d\d of the size/);
+  await ui.follow("Table");
+  await ui.sees("No table");
+
+  setFormat("parquet");
+  await ui.sees(new RegExp(`Rows\\s+${rows.toLocaleString("en-US")}\\s`));
+  await ui.sees(`${rows} in partition 0`);
+  await ui.sees(/0\.\d\d of the size as plain segments/);
+  await ui.sees(/iceberg_scan\('file:\/\/\S+\/tables\/[0-9a-f]{32}'\)/);
+  await expect(ui.rows("Missing offsets")).toHaveCount(0);
+
+  // A real conversion of one segment is too short to be seen.
+  await page.route("**/describe_table", async (route) => {
+    const json = await (await route.fetch()).json();
+    const range = { partition: 0, start_offset: 0, end_offset: 700, reason: "the segment is not converted yet" };
+    await route.fulfill({ json: { ...json, segments: 3, table: { ...json.table, plain_segments: 2, missing_offsets: [range] } } });
+  });
+  await ui.sees("Converting to Parquet: 2 of 3 segments left.");
+  await expect(ui.rows("Missing offsets")).toContainText(["0 to 699"]);
+  await ui.inspect("table");
+  await page.unrouteAll({ behavior: "wait" });
+
+  setFormat("segment");
+  await ui.sees("No table");
+});
+
 test("a restore point gives a clone, and undeletes a topic", async ({ page, ui, broker }) => {
   broker.produce("ledger", ["a\t1", "b\t2"]);
   await ui.open(broker, "restore");

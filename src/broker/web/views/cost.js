@@ -39,6 +39,11 @@ export function costPanel(topic, signal) {
     ["strandline.relay.enable=true", "On, with 300 ms more latency"],
     ["strandline.relay.enable=false", "Off"],
   ]);
+  const format = select([
+    ["", "Unchanged"],
+    ["strandline.remote.format=parquet", "Parquet"],
+    ["strandline.remote.format=segment", "Plain segments"],
+  ]);
   const others = input({ type: "search", placeholder: "strandline.remote.storage.class=STANDARD_IA" });
   let whatIf = "";
   const report = live(signal, {
@@ -46,7 +51,7 @@ export function costPanel(topic, signal) {
     render: (cost, show) => [totals(cost), topicCosts(cost), pager(cost.paging, show), savings(cost)],
   });
   const estimate = () => {
-    whatIf = [total, local, tiered, relayed, others]
+    whatIf = [total, local, tiered, relayed, format, others]
       .map(({ value }) => value.trim())
       .filter(Boolean)
       .join(",");
@@ -57,6 +62,7 @@ export function costPanel(topic, signal) {
     field("Local retention", local),
     field("Tiered storage", tiered),
     field("Relay", relayed),
+    field("Remote format", format),
     field("Other settings", others),
   ];
   return [
@@ -81,6 +87,7 @@ function totals(cost) {
       ["Projected per month", dollars(cost.projected), remark(cost.current_projected, "at full retention, or after a year")],
       ["Without tiered storage", dollars(cost.without_tiering), "at today's size"],
     ),
+    report.format_notes.map((text) => note(`Note: ${text}.`)),
     note(
       `Prices of ${report.prices_date} (${report.prices_source}). Rates are measured over ${duration(periodMs)}`,
       periodMs < DAY_MS ? ", so requests, traffic and projections may be far from a month's." : ".",

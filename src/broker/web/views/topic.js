@@ -6,10 +6,10 @@ import { call } from "../lib/api.js";
 import { openDialog } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { field, input } from "../lib/fields.js";
-import { counted, dateTime, size } from "../lib/format.js";
+import { count, counted, dateTime, size } from "../lib/format.js";
 import { live, REFRESH_MS } from "../lib/live.js";
 import { href, navigate } from "../lib/route.js";
-import { announce, heading, note, tabbed, warnings } from "../lib/widgets.js";
+import { announce, empty, facts, heading, note, stats, tabbed, table, warnings } from "../lib/widgets.js";
 import { costPanel } from "./cost.js";
 import { partitionsPanel } from "./partitions.js";
 import { produceRecord } from "./produce.js";
@@ -20,6 +20,9 @@ import { settingsPanel } from "./settings.js";
 import { topicBadges } from "./topics.js";
 import { trafficPanel } from "./traffic.js";
 
+/** The Table tab lists at most so many end offsets, and so many missing ranges. */
+const MAX_LISTED = 100;
+
 /** @type {View} */
 export function topicView(parameters, signal) {
   const [name, chosen] = [parameters.get("name") ?? "", parameters.get("tab") ?? "partitions"];
@@ -28,6 +31,7 @@ export function topicView(parameters, signal) {
     ["partitions", "Partitions", () => partitionsPanel(name, signal)],
     ["records", "Records", () => recordsPanel(name, parameters, signal)],
     ["traffic", "Traffic", () => trafficPanel(name, signal)],
+    ["table", "Table", () => tablePanel(name, signal)],
     ["settings", "Settings", () => settingsPanel({ topic: name }, signal)],
     ["cost", "Cost", () => costPanel(name, signal)],
   ];
@@ -59,6 +63,62 @@ export function topicView(parameters, signal) {
 function contents(topic) {
   const local = topic.offsets === null ? "an unknown local size" : `${counted(topic.offsets, "offset")}, ${size(topic.local_bytes)} local`;
   return `${counted(topic.partitions, "partition")}, ${local} and ${size(topic.remote_bytes)} remote`;
+}
+
+/** @type {(topic: string, signal: AbortSignal) => Child} */
+function tablePanel(topic, signal) {
+  const advice = "With strandline.remote.format=parquet, a tiered topic's remote segments become Parquet files, which SQL engines can read.";
+  return live(signal, {
+    load: (_, signal) => call("describe_table", { topic }, signal),
+    render: (status) =>
+      status
+        ? [
+            warnings(status.error ? [`The table was not read: ${status.error}`] : []),
+            conversion(status),
+            status.table ? tableContents(status, status.table) : status.has_table && !status.error && note("The table is not written yet."),
+          ]
+        : empty("No table", advice),
+    everyMs: REFRESH_MS,
+  }).element;
+}
+
+/** @type {(status: TableStatus) => Child} */
+function conversion({ has_table, table, segments, parquet_segments }) {
+  const left = table?.plain_segments ?? (has_table ? segments - parquet_segments : parquet_segments);
+  const format = has_table ? "Parquet" : "plain segments";
+  // The table can be a minute older than the number of segments.
+  return left > 0 && note(`Converting to ${format}: ${count(left)} of ${counted(Math.max(left, segments), "segment")} left.`);
+}
+
+/** @type {(status: TableStatus, summary: TableSummary) => Child} */
+function tableContents({ topic, location }, summary) {
+  const { missing_offsets: missing, file_bytes, segment_bytes } = summary;
+  const ends = Object.entries(summary.end_offsets).map(([partition, end]) => `${end} in partition ${partition}`);
+  /** @type {(all: unknown[], noun: string) => Child} */
+  const rest = (all, noun) => all.length > MAX_LISTED && note(`The first ${MAX_LISTED} of ${counted(all.length, noun)} are shown.`);
+  const query = location && `SELECT * FROM iceberg_scan('${location.replaceAll("'", "''")}') LIMIT 10;`;
+  return [
+    stats(
+      ["Rows", count(summary.rows), `as of ${dateTime(summary.updated_ms)}`],
+      ["Files", count(summary.files)],
+      ["Size", size(file_bytes), segment_bytes > 0 && `${(file_bytes / segment_bytes).toFixed(2)} of the size as plain segments`],
+    ),
+    facts(
+      ["End offsets", ends.length ? [ends.slice(0, MAX_LISTED).join(" · "), rest(ends, "partition")] : "No segment is uploaded yet."],
+      ["Location", location && h("code", {}, location)],
+      ["Catalog", [h("code", {}, `kafka."${topic}"`), " in the Iceberg REST catalog at /iceberg of each broker's HTTP listener"]],
+      ["Query in DuckDB", query && h("code", {}, query)],
+    ),
+    missing.length > 0 && [
+      h("h2", {}, "Offsets that the table lacks"),
+      table("Missing offsets", missing.slice(0, MAX_LISTED), [
+        ["Partition", (range) => range.partition, "number"],
+        ["Offsets", (range) => `${range.start_offset} to ${range.end_offset - 1}`, "number"],
+        ["Reason", (range) => range.reason, "name"],
+      ]),
+      rest(missing, "range"),
+    ],
+  ];
 }
 
 /** @type {(topic: Topic, signal: AbortSignal) => void} */
