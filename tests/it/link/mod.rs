@@ -7,6 +7,7 @@ mod gaps;
 mod groups;
 mod large_batches;
 mod migration;
+mod parquet;
 mod readiness;
 mod waves;
 

@@ -13,6 +13,7 @@ use strandline_wire::batch::{
     BatchHeader, EndTransactionMarker, TransactionResult, patch_for_append, placeholder,
     split_batches, verify_crc, write_mirrored,
 };
+use strandline_wire::compression::Compression;
 
 /// A gap needs a segment for every 2³¹ offsets.
 const MAX_GAP: i64 = 1 << 42;
@@ -302,6 +303,7 @@ pub(crate) fn rewrite(
 }
 
 /// Compaction on either side may have changed the bytes, but keeps the offsets and the producer.
+/// A Parquet segment on either side compresses a batch anew, which changes only its length and its CRC.
 pub(crate) fn is_same(own: &BatchHeader, source: &BatchHeader, rules: Rules) -> bool {
     let identity = |batch: &BatchHeader| {
         let producer = (batch.producer_id, batch.producer_epoch, batch.base_sequence);
@@ -311,6 +313,13 @@ pub(crate) fn is_same(own: &BatchHeader, source: &BatchHeader, rules: Rules) -> 
         |batch: &BatchHeader| batch.lacks_records() || batch.delete_horizon_ms().is_some();
     let is_removed = source.base_offset > own.last_offset() || is_placeholder(source);
     let may_differ = rules.is_compacted && (is_cleaned(own) || is_cleaned(source));
-    identity(own) == identity(source) && (own.crc == source.crc || may_differ)
+    let outline = |batch: &BatchHeader| {
+        let times = (batch.base_timestamp, batch.max_timestamp);
+        (batch.attributes, batch.record_count, times)
+    };
+    let is_recompressed = Compression::from_attributes(own.attributes)
+        .is_ok_and(|codec| codec != Compression::None)
+        && outline(own) == outline(source);
+    identity(own) == identity(source) && (own.crc == source.crc || is_recompressed || may_differ)
         || rules.is_compacted && is_removed
 }
