@@ -86,6 +86,8 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         params.not_after = date_time_ymd(year, 1, 1);
+        // Python 3.13 and later reject a certificate without it.
+        params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(Issued {
