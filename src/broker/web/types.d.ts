@@ -181,6 +181,7 @@ interface TableStatus {
   /** The remote segments, and at most how many of them are Parquet files. */
   segments: number;
   parquet_segments: number;
+  unconverted_segments: number;
 }
 
 /** Every end offset is exclusive. */

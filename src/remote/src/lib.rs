@@ -73,7 +73,7 @@ pub use backup::scrub::{Fault, FaultKind, ScrubMode, ScrubReport};
 #[doc(hidden)]
 pub use bootstrap::ReplicaBootstrap;
 #[doc(hidden)]
-pub use compaction::conversion::FormatConversion;
+pub use compaction::conversion_turns::FormatConversion;
 pub use compaction::merging::SegmentMerging;
 pub use compaction::rounds::RemoteCompaction;
 pub use garbage_collection::GarbageCollection;
@@ -94,7 +94,7 @@ pub use tier::Tier;
 #[doc(hidden)]
 pub use time_lookup::{LargeTurn, LookupKey, LookupResults, RangeLookup};
 #[doc(hidden)]
-pub use upload::encoding::ValueDecoders;
+pub use upload::encoding::{RegistryOutage, ValueDecoders};
 pub use upload::passes::RemoteLogManager;
 pub use usage::history::UsageHistory;
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -29,6 +30,8 @@ use crate::{OwnershipError, Tier, recheck};
 /// A publisher looks this often whether its interval has become shorter, and retries after this time.
 const TICK: Duration = Duration::from_secs(5);
 const STATUSES_AT_ONCE: usize = 16;
+/// A table counts as behind after three intervals, but not before this time.
+const MIN_LAG_MS: i64 = 10_000;
 
 #[derive(Debug, Error)]
 pub enum PublishError {
@@ -207,6 +210,10 @@ pub struct TableStatus {
     /// The remote segments, and at most how many of them are Parquet files.
     pub segments: u64,
     pub parquet_segments: u64,
+    /// The segments that do not have the topic's format yet.
+    pub unconverted_segments: u64,
+    /// The time of an upload that the table should have had for some intervals, and lacks.
+    pub behind_since_ms: Option<i64>,
 }
 
 impl Tier {
@@ -243,14 +250,18 @@ impl Tier {
             has_table: image.has_table(id),
             ..TableStatus::default()
         };
-        let entries = image
-            .remote_states_of(id)
-            .flat_map(|(_, log)| log.readable());
-        for entry in entries.filter(|entry| !entry.is_gap()) {
-            status.segments += entry.segment_count();
-            if entry.id.format().is_parquet() {
-                status.parquet_segments += entry.segment_count();
-            }
+        let wanted = image.remote_format(id);
+        let logs = image.remote_states_of(id);
+        let entries = logs.flat_map(|(_, log)| {
+            let log_start = log.tiering().unwrap_or_default().log_start_offset;
+            log.readable().filter(move |one| one.end_offset > log_start)
+        });
+        let entries: Vec<_> = entries.filter(|entry| !entry.is_gap()).collect();
+        for entry in &entries {
+            let (count, format) = (entry.segment_count(), entry.id.format());
+            status.segments += count;
+            status.parquet_segments += count * u64::from(format.is_parquet());
+            status.unconverted_segments += count * u64::from(format != wanted);
         }
         if status.has_table {
             match self.table(id).await {
@@ -263,6 +274,18 @@ impl Tier {
                 }
                 Err(error) => status.error = Some(error.to_string()),
             }
+        }
+        if let Some(table) = &status.table {
+            // A page has the format of its first Parquet file, and the table knows its other segments.
+            status.unconverted_segments = status.unconverted_segments.max(table.plain_segments);
+            let later = entries.iter().filter(|entry| {
+                table.end_offsets.get(&entry.partition.partition) < Some(&entry.end_offset)
+            });
+            let interval_ms = self.table_interval_ms.load(Ordering::Relaxed);
+            let due_ms = now_ms().saturating_sub(interval_ms.saturating_mul(3).max(MIN_LAG_MS));
+            let oldest_ms = later.map(|entry| entry.event_timestamp_ms).min();
+            let oldest_ms = oldest_ms.map(|ms| ms.max(table.updated_ms));
+            status.behind_since_ms = oldest_ms.filter(|ms| *ms < due_ms);
         }
         status
     }

@@ -1,7 +1,7 @@
 //! The parts of tiered storage that a broker has once: the store, the reader, the uploader and their limits.
 
 use std::collections::HashSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
 use strandline_metadata::config::{BrokerConfig, keys};
@@ -63,6 +63,7 @@ pub struct Tier {
     #[doc(hidden)]
     pub converted_bytes: AtomicU64,
     pub(crate) tables: TableStore,
+    pub(crate) table_interval_ms: AtomicI64,
     pub(crate) read_lines: Mutex<LogLimit<TopicIdPartition>>,
     pub(crate) failing_reads: Mutex<FailingReads>,
     /// A scrub waits for a lost manifest page.
@@ -145,6 +146,7 @@ impl Tier {
             ),
             encoders: Arc::new(Encoders::new(encoders)),
             converted_bytes: AtomicU64::new(0),
+            table_interval_ms: config.number_of(keys::STRANDLINE_TABLE_INTERVAL_MS).into(),
             parquet_slots: CopySlots::new(config.number_of(COPIERS)),
             reader,
             uploader,
@@ -184,6 +186,8 @@ impl Tier {
         self.uploader.throttle.set_rate(rate(config, COPY_RATE));
         self.copy_slots.resize(config.number_of(COPIERS));
         self.parquet_slots.resize(config.number_of(COPIERS));
+        let interval_ms = config.number_of(keys::STRANDLINE_TABLE_INTERVAL_MS);
+        self.table_interval_ms.store(interval_ms, Ordering::Relaxed);
     }
 
     /// Whether the prefix that segments are copied to is known to be this cluster's.

@@ -110,7 +110,7 @@ test("a what-if prices Parquet, and a converted topic shows its table", async ({
   await page.route("**/describe_table", async (route) => {
     const json = await (await route.fetch()).json();
     const range = { partition: 0, start_offset: 0, end_offset: 700, reason: "the segment is not converted yet" };
-    await route.fulfill({ json: { ...json, segments: 3, table: { ...json.table, plain_segments: 2, missing_offsets: [range] } } });
+    await route.fulfill({ json: { ...json, segments: 3, unconverted_segments: 2, table: { ...json.table, missing_offsets: [range] } } });
   });
   await ui.sees("Converting to Parquet: 2 of 3 segments left.");
   await expect(ui.rows("Missing offsets")).toContainText(["0 to 699"]);

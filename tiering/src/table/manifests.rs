@@ -12,6 +12,7 @@ use strandline_metadata::ClusterImage;
 use strandline_table::FileFacts;
 use strandline_table::iceberg::{DataFile, manifest, note_of};
 use strandline_types::{Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::spans::{Fit, Span, spans_of_log};
@@ -227,6 +228,7 @@ impl Part {
     pub async fn write(
         &self,
         store: &TableStore,
+        own_reads: &Semaphore,
         topic: TopicId,
         version: i64,
         earlier: Vec<Manifest>,
@@ -245,7 +247,7 @@ impl Part {
                 None => record.add_missing(span.start, span.entry.end_offset, UNREADABLE),
             }
         }
-        let facts = read_facts(store, topic, &spans, &earlier).await?;
+        let facts = read_facts(store, own_reads, topic, &spans, &earlier).await?;
         let mut files = Vec::new();
         for span in &spans {
             let segment = &span.entry;
@@ -289,6 +291,7 @@ impl Part {
 /// The facts of those segments that are Parquet files and have a side object.
 async fn read_facts(
     store: &TableStore,
+    own_reads: &Semaphore,
     topic: TopicId,
     spans: &[Span],
     earlier: &[Manifest],
@@ -307,7 +310,7 @@ async fn read_facts(
         match known.remove(&segment.id) {
             Some(found) => drop(facts.insert(segment.id, found)),
             None if segment.id.format().is_parquet() => reads.push(async move {
-                let _permit = store.side_reads.acquire().await;
+                let _permits = (own_reads.acquire().await, store.side_reads.acquire().await);
                 let found = unless_lost(facts_of(&store.cache, segment).await)?;
                 Ok::<_, FetchError>(found.flatten().map(|found| (segment.id, found)))
             }),

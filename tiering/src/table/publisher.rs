@@ -31,6 +31,8 @@ use crate::store::{ObjectError, RemoteStore};
 
 /// Side objects that all tables read at the same time. Other lookups keep half of their permits.
 const SIDE_READS: usize = 8;
+/// The share of one table, so that a table whose objects hang leaves reads to the others.
+const OWN_SIDE_READS: usize = SIDE_READS / 2;
 /// Manifests that one table writes at the same time.
 const MANIFESTS_AT_ONCE: usize = 8;
 /// The objects of a table are listed once in so many updates, to notice lost and foreign ones.
@@ -239,6 +241,7 @@ impl Publisher {
             own.push(manifest);
         }
         let mut manifests = Vec::new();
+        let own_reads = Semaphore::new(OWN_SIDE_READS);
         let mut writes = Vec::new();
         for part in parts {
             let own = by_partition.get(&part.partition).into_iter().flatten();
@@ -248,7 +251,7 @@ impl Publisher {
             } else {
                 let earlier = own.filter(|old| is_same(old) || part.overlaps(old));
                 let earlier = earlier.map(|old| (*old).clone()).collect();
-                writes.push(part.write(store, self.topic, version, earlier));
+                writes.push(part.write(store, &own_reads, self.topic, version, earlier));
             }
         }
         let mut writes = futures::stream::iter(writes).buffer_unordered(MANIFESTS_AT_ONCE);

@@ -180,3 +180,24 @@ impl Encoding {
         self.summary = Some(summary);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn blocks_take_turns_and_get_less_effort_while_they_lag() {
+        let encoders = Encoders::new(1);
+        let first = encoders.turn().await;
+        assert!(encoders.turn().now_or_never().is_none());
+        tokio::time::advance(LAG_AFTER).await;
+        let mut second = Box::pin(encoders.turn());
+        assert!((&mut second).now_or_never().is_none());
+        assert_eq!(first.effort, Effort::Normal);
+        drop(first);
+        assert_eq!(second.await.effort, Effort::Low);
+        assert_eq!(encoders.turn().await.effort, Effort::Normal);
+    }
+}

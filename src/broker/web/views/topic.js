@@ -83,8 +83,7 @@ function tablePanel(topic, signal) {
 }
 
 /** @type {(status: TableStatus) => Child} */
-function conversion({ has_table, table, segments, parquet_segments }) {
-  const left = table?.plain_segments ?? (has_table ? segments - parquet_segments : parquet_segments);
+function conversion({ has_table, segments, unconverted_segments: left }) {
   const format = has_table ? "Parquet" : "plain segments";
   // The table can be a minute older than the number of segments.
   return left > 0 && note(`Converting to ${format}: ${count(left)} of ${counted(Math.max(left, segments), "segment")} left.`);

@@ -86,11 +86,7 @@ async fn report(
         .unreported
         .retain(|name, _| topic.is_none_or(|topic| name == topic));
     status.partitions = merged(status.partitions, topic);
-    let tables = if json {
-        Vec::new()
-    } else {
-        tables::read(pages, topic, &mut status.warnings).await
-    };
+    let tables = tables::read(pages, topic, &mut status.warnings).await;
     let is_short = topic.is_some() && status.partitions.len() <= SCREEN_PARTITIONS;
     if detail == Detail::Summary && !json && !is_short {
         let faults = store_faults(pages, &mut status.warnings).await;

@@ -1,49 +1,34 @@
 //! Converts remote segments to their topic's format, and keeps Parquet files fit for the table.
 //!
-//! Each run first does the small work of all partitions: it rewrites the files that were cut, and merges
-//! small ones. Then the partitions take turns to convert, each from its newest segment back. A run ends
-//! after some intervals, so that compaction and manifest pages get the partitions in between.
+//! The small work comes first: files that were cut are rewritten, and small ones are merged. A
+//! conversion goes from the newest segment back. `conversion_turns` decides when a partition works.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use strandline_metadata::config::keys;
+use futures::{StreamExt, TryStreamExt};
 use strandline_metadata::controller::{Replacement, TierAction};
-use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
-use strandline_node::tasks::{Incomplete, Task};
-use strandline_replica::retention::retention_is_due;
 use strandline_tiering::conversion::{
     Inputs, excess_bytes, has_other_format, plan_conversions, plan_parquet_merges,
     split_by_segment_bytes,
 };
 use strandline_tiering::table::{Fit, Span, facts_of, spans_of_log};
-use strandline_types::{
-    Offset, RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
-};
+use strandline_types::{Offset, RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentMetadata};
 
+use super::Rewriter;
 use super::output::Rewrite;
-use super::{Failures, Rewriter};
-use crate::{RemoteLogError, RemoteLogManager, ScratchUse, ensure};
+use crate::{RemoteLogError, ensure};
 
-/// A run begins no conversion after so many task intervals.
-const RUN_INTERVALS: u32 = 10;
 /// A segment that could not be rewritten is tried again after this time, or after a change of the settings.
 const SKIP_TIME: Duration = Duration::from_secs(3600);
-
-pub struct FormatConversion {
-    manager: Arc<RemoteLogManager>,
-    failures: Failures,
-    progress: HashMap<TopicIdPartition, Progress>,
-    /// The partition that has converted last.
-    last: Option<TopicIdPartition>,
-}
+const SIDES_AT_ONCE: usize = 4;
 
 /// Spares requests. A partition without it repeats reads, and no rewrite.
 #[derive(Default)]
-struct Progress {
+pub(super) struct Progress {
     /// The format and `retention.bytes`.
     settings: (RemoteFormat, i64),
     /// The committed log start offset at the run before.
@@ -54,82 +39,26 @@ struct Progress {
     converted_pages: HashSet<RemoteLogSegmentId>,
     /// The bytes by which the segments of an entry grow as plain segments, by its id and base offset.
     growth: HashMap<(RemoteLogSegmentId, Offset), u64>,
-    skipped: HashMap<RemoteLogSegmentId, (Instant, Arc<RemoteLogError>)>,
+    skipped: HashMap<RemoteLogSegmentId, Skipped>,
+}
+
+struct Skipped {
+    since: Instant,
+    error: Arc<RemoteLogError>,
+    end_offset: Offset,
+    /// The growth that `retention.bytes` has not allowed, or 0.
+    growth_bytes: u64,
 }
 
 impl Progress {
+    /// The reason why some segment is left as it is.
+    pub(super) fn check_none_skipped(&self) -> Result<(), RemoteLogError> {
+        let first = self.skipped.values().next();
+        first.map_or(Ok(()), |one| Err(RemoteLogError::Bundle(one.error.clone())))
+    }
+
     fn skips(&self, segment: &RemoteLogSegmentMetadata) -> bool {
         self.skipped.contains_key(&segment.id)
-    }
-}
-
-impl FormatConversion {
-    pub fn new(manager: Arc<RemoteLogManager>) -> Self {
-        ScratchUse::Conversion.clean_up(&manager.partitions);
-        Self {
-            manager,
-            failures: Failures::new("format conversion"),
-            progress: HashMap::new(),
-            last: None,
-        }
-    }
-}
-
-impl Task for FormatConversion {
-    const NAME: &str = "format-conversion";
-    const HAS_OWN_THREAD: bool = true;
-    const QUIET_FAILURES: u32 = u32::MAX;
-    type Error = Incomplete;
-
-    async fn wait(&mut self, node: &Node) {
-        retention_is_due(node, &self.manager.partitions, true).await;
-    }
-
-    async fn run(&mut self, node: &Node) -> Result<(), Incomplete> {
-        let manager = &*self.manager;
-        let failures = &mut self.failures;
-        let image = node.quorum.image();
-        self.progress.retain(|id, _| {
-            let state = image.partition(*id);
-            state.is_some_and(|state| state.leader.is_some_and(|id| id.0 == node.id()))
-        });
-        drop(image);
-        let mut waiting = Vec::new();
-        for partition in failures.due_partitions(manager) {
-            let id = partition.id();
-            let Some(rewriter) = Rewriter::of(manager, partition.clone()) else {
-                continue;
-            };
-            if !rewriter.has_parquet() {
-                self.progress.remove(&id);
-                failures.note(&rewriter, Ok(()));
-                continue;
-            }
-            match Box::pin(rewriter.maintain(self.progress.entry(id).or_default())).await {
-                Ok(()) => waiting.push(partition),
-                failed => failures.note(&rewriter, failed),
-            }
-        }
-        let interval_key = keys::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS;
-        let interval = Duration::from_millis(node.config().number_of(interval_key).max(1) as u64);
-        let began = Instant::now();
-        let has_time = || began.elapsed() < interval.saturating_mul(RUN_INTERVALS);
-        waiting.sort_by_key(|partition| (Some(partition.id()) <= self.last, partition.id()));
-        for partition in waiting {
-            let id = partition.id();
-            self.last = Some(id);
-            if let Some(rewriter) = Rewriter::of(manager, partition) {
-                let progress = self.progress.entry(id).or_default();
-                let converted = Box::pin(rewriter.convert(progress, has_time)).await;
-                let skipped = progress.skipped.values().next();
-                let skipped = skipped.map(|(_, error)| RemoteLogError::Bundle(error.clone()));
-                failures.note(&rewriter, converted.and(skipped.map_or(Ok(()), Err)));
-            }
-            if !has_time() {
-                break;
-            }
-        }
-        failures.result(node)
     }
 }
 
@@ -138,10 +67,12 @@ impl Rewriter<'_> {
         self.image.remote_format(self.partition.id().topic_id)
     }
 
-    fn has_parquet(&self) -> bool {
+    /// Whether the partition may have work. `remote.log.copy.disable` makes its remote log read-only.
+    pub(super) fn has_parquet_work(&self) -> bool {
         let log = self.log();
         let mut formats = log.readable().map(|entry| entry.id.format());
-        self.wanted_format().is_parquet() || formats.any(RemoteFormat::is_parquet)
+        !self.partition.config().remote_log_copy_disable
+            && (self.wanted_format().is_parquet() || formats.any(RemoteFormat::is_parquet))
     }
 
     /// `retention.bytes`, or -1 where it does not apply.
@@ -154,21 +85,19 @@ impl Rewriter<'_> {
         }
     }
 
-    async fn maintain(&self, progress: &mut Progress) -> Result<(), RemoteLogError> {
+    pub(super) async fn maintain(&self, progress: &mut Progress) -> Result<(), RemoteLogError> {
         let settings = (self.wanted_format(), self.retention_bytes());
         if progress.settings != settings {
             *progress = Progress {
                 settings,
+                growth: std::mem::take(&mut progress.growth),
                 ..Progress::default()
             };
         }
         let log = self.log();
         let is_there = |id: &RemoteLogSegmentId| log.find(*id).is_some_and(|e| e.is_readable());
         progress.converted_pages.retain(is_there);
-        let has_pages = log.readable().any(|entry| entry.page().is_some());
-        progress
-            .skipped
-            .retain(|id, (since, _)| since.elapsed() < SKIP_TIME && (has_pages || is_there(id)));
+        self.end_skips(progress).await?;
         if !settings.0.is_parquet() {
             return Ok(());
         }
@@ -189,6 +118,26 @@ impl Rewriter<'_> {
                     }
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// A segment that has grown too much is not encoded again while the same growth would be rejected.
+    async fn end_skips(&self, progress: &mut Progress) -> Result<(), RemoteLogError> {
+        let log = self.log();
+        let log_start = log.tiering().unwrap_or_default().log_start_offset;
+        let has_pages = log.readable().any(|entry| entry.page().is_some());
+        let skipped = &mut progress.skipped;
+        skipped.retain(|id, one| {
+            let is_there = has_pages || log.find(*id).is_some_and(|entry| entry.is_readable());
+            is_there && one.end_offset > log_start
+        });
+        if skipped.values().any(|one| one.since.elapsed() >= SKIP_TIME) {
+            let (retained_bytes, limit) = (self.retained_bytes().await?, self.retention_bytes());
+            skipped.retain(|_, one| {
+                one.since.elapsed() < SKIP_TIME
+                    || excess_bytes(retained_bytes, one.growth_bytes, limit).is_some()
+            });
         }
         Ok(())
     }
@@ -233,7 +182,7 @@ impl Rewriter<'_> {
     }
 
     /// Converts the segments outside manifest pages, and then those of one page.
-    async fn convert(
+    pub(super) async fn convert(
         &self,
         progress: &mut Progress,
         has_time: impl Fn() -> bool,
@@ -258,8 +207,10 @@ impl Rewriter<'_> {
             return Ok(());
         }
         if !wanted.is_parquet() {
-            self.check_growth(self.growth_as_segments(progress).await?)
-                .await?;
+            let Some(growth_bytes) = self.growth_as_segments(progress, &has_time).await? else {
+                return Ok(());
+            };
+            self.check_growth(growth_bytes).await?;
         }
         // The claim keeps the segments of an expanded page from being paged again.
         let _claim = self.manager.rewriting.claim(&self.partition)?;
@@ -315,21 +266,32 @@ impl Rewriter<'_> {
         }
     }
 
+    async fn sizes_as_segments(
+        &self,
+        segments: &[RemoteLogSegmentMetadata],
+    ) -> Result<Vec<u64>, RemoteLogError> {
+        let reads: Vec<_> = segments.iter().map(|one| self.segment_bytes(one)).collect();
+        let reads = futures::stream::iter(reads).buffered(SIDES_AT_ONCE);
+        reads.try_collect().await
+    }
+
     async fn bounded(&self, run: Inputs) -> Result<Vec<Inputs>, RemoteLogError> {
         if run.len() == 1 {
             return Ok(vec![run]);
         }
-        let mut sizes = Vec::new();
-        for input in &run {
-            sizes.push(self.segment_bytes(input).await?);
-        }
+        let sizes = self.sizes_as_segments(&run).await?;
         Ok(split_by_segment_bytes(run, &sizes))
     }
 
     /// The growth of the whole partition, because a part of it would already shorten the retention.
-    async fn growth_as_segments(&self, progress: &mut Progress) -> Result<u64, RemoteLogError> {
+    /// `None` if the next turn must go on with the reads.
+    async fn growth_as_segments(
+        &self,
+        progress: &mut Progress,
+        has_time: impl Fn() -> bool,
+    ) -> Result<Option<u64>, RemoteLogError> {
         if self.retention_bytes() < 0 {
-            return Ok(0);
+            return Ok(Some(0));
         }
         let log = self.log();
         progress
@@ -339,16 +301,24 @@ impl Rewriter<'_> {
         for entry in log.readable().filter(|one| one.id.format().is_parquet()) {
             let key = (entry.id, entry.base_offset);
             if !progress.growth.contains_key(&key) {
-                let mut growth = 0;
-                for segment in self.manager.tier.segments_of(entry).await? {
-                    let plain_bytes = self.segment_bytes(&segment).await?;
-                    growth += plain_bytes.saturating_sub(segment.log_bytes());
+                let segments = self.manager.tier.segments_of(entry).await?;
+                let sizes = self.sizes_as_segments(&segments).await?;
+                let pairs = segments.iter().zip(sizes);
+                let growth =
+                    pairs.map(|(segment, bytes)| bytes.saturating_sub(segment.log_bytes()));
+                progress.growth.insert(key, growth.sum());
+                if !has_time() {
+                    return Ok(None);
                 }
-                progress.growth.insert(key, growth);
             }
             sum = sum.saturating_add(progress.growth.get(&key).copied().unwrap_or(0));
         }
-        Ok(sum)
+        Ok(Some(sum))
+    }
+
+    async fn retained_bytes(&self) -> Result<u64, RemoteLogError> {
+        let seen = self.manager.observe(&self.partition, false).await;
+        Ok(seen.ok_or(RemoteLogError::Overtaken)?.retained_bytes())
     }
 
     async fn check_growth(&self, growth_bytes: u64) -> Result<(), RemoteLogError> {
@@ -356,9 +326,7 @@ impl Rewriter<'_> {
         if limit < 0 || growth_bytes == 0 {
             return Ok(());
         }
-        let seen = self.manager.observe(&self.partition, false).await;
-        let retained_bytes = seen.ok_or(RemoteLogError::Overtaken)?.retained_bytes();
-        let excess = excess_bytes(retained_bytes, growth_bytes, limit);
+        let excess = excess_bytes(self.retained_bytes().await?, growth_bytes, limit);
         excess.map_or(Ok(()), |bytes| Err(RemoteLogError::ExceedsRetention(bytes)))
     }
 
@@ -370,6 +338,7 @@ impl Rewriter<'_> {
         drop(image);
         ensure(is_wanted, RemoteLogError::Overtaken)?;
         self.check_inputs(&inputs)?;
+        let mut rejected_bytes = 0;
         let replacing = async {
             let output = self.upload_output(&inputs, Rewrite::Conversion(format));
             let output = output.await?;
@@ -377,6 +346,7 @@ impl Rewriter<'_> {
             let input_bytes = inputs.iter().map(RemoteLogSegmentMetadata::log_bytes);
             let growth_bytes = bytes.saturating_sub(input_bytes.sum());
             if let Err(error) = self.check_growth(growth_bytes).await {
+                rejected_bytes = growth_bytes;
                 self.commit(TierAction::AbandonUpload(output.id)).await?;
                 return Err(error);
             }
@@ -395,7 +365,12 @@ impl Rewriter<'_> {
         // The error may name another input, which is found when the inputs are tried one by one.
         let culprit = replaced.as_ref().err().and_then(RemoteLogError::segment);
         let culprit = inputs.iter().find(|input| Some(input.id) == culprit);
-        if let Some(id) = self.unless_lost(culprit.unwrap_or(first), replaced, progress)? {
+        let culprit = culprit.unwrap_or(first);
+        let replaced = self.unless_lost(culprit, replaced, progress)?;
+        if let Some(skipped) = progress.skipped.get_mut(&culprit.id) {
+            skipped.growth_bytes = rejected_bytes;
+        }
+        if let Some(id) = replaced {
             // A file that was just written for its span is not written again for it.
             let spans = spans_of_log(&self.log());
             let own = spans.iter().find(|span| span.entry.id == id);
@@ -415,7 +390,12 @@ impl Rewriter<'_> {
     ) -> Result<Option<T>, RemoteLogError> {
         match result {
             Err(error) if error.is_lasting() && self.is_current() => {
-                let skipped = (Instant::now(), Arc::new(error));
+                let skipped = Skipped {
+                    since: Instant::now(),
+                    error: Arc::new(error),
+                    end_offset: segment.end_offset,
+                    growth_bytes: 0,
+                };
                 progress.skipped.insert(segment.id, skipped);
                 Ok(None)
             }

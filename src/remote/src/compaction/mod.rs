@@ -8,7 +8,8 @@
 //! | some outputs committed | a log whose front is compacted | the next round |
 //! | round committed | released inputs | the garbage collector |
 
-pub(crate) mod conversion;
+mod conversion;
+pub(crate) mod conversion_turns;
 mod input;
 pub(crate) mod merging;
 mod output;

@@ -28,7 +28,7 @@ use super::input::Input;
 use crate::hung_disk::unless_hung;
 use crate::upload::copying::scratch_files;
 use crate::upload::sections;
-use crate::{BatchCheck, Claimed, RemoteLogError, Scratch, ScratchUse};
+use crate::{BatchCheck, Claimed, RegistryOutage, RemoteLogError, Scratch, ScratchUse};
 
 const WRITE_BYTES: usize = 256 << 10;
 
@@ -116,7 +116,8 @@ impl Rewriter<'_> {
         let uploader = manager.tier.uploader.with_storage_class(class);
         let uploader = uploader.with_part_bytes(part_bytes);
         let topic = self.topic();
-        let encoding = manager.encoding_of(topic, &started, &files, inputs)?;
+        let outage = dead.map_or(RegistryOutage::Wait, |_| RegistryOutage::WaitAnHour);
+        let encoding = manager.encoding_of((topic, outage), &started, &files, inputs)?;
         let upload = uploader.upload_encoded(&started, &files, check, Some(topic), encoding);
         let upload = Box::pin(upload);
         unless_hung(

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const HANG_POLL: Duration = Duration::from_millis(100);
 /// the same name.
 static OPEN_PATHS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// Each use has one file at a time.
+/// Each use has as many files at a time as it has names.
 #[derive(Clone, Copy, Debug)]
 pub enum ScratchUse {
     Scrub,
@@ -34,21 +34,28 @@ pub enum ScratchUse {
 }
 
 impl ScratchUse {
-    fn file_name(self) -> &'static str {
+    pub fn file_names(self) -> &'static [&'static str] {
         match self {
-            Self::Scrub => ".scrub-segment",
-            Self::Compaction => ".compacted-segment",
-            Self::Merge => ".merged-segment",
-            Self::MergeInputs => ".merge-inputs",
-            Self::Conversion => ".converted-segment",
+            Self::Scrub => &[".scrub-segment"],
+            Self::Compaction => &[".compacted-segment"],
+            Self::Merge => &[".merged-segment"],
+            Self::MergeInputs => &[".merge-inputs"],
+            Self::Conversion => &[
+                ".converted-segment-1",
+                ".converted-segment-2",
+                ".converted-segment-3",
+                ".converted-segment-4",
+            ],
         }
     }
 
-    /// Removes the file that a crash has left.
+    /// Removes the files that a crash has left.
     pub fn clean_up(self, partitions: &PartitionManager) {
         for directory in &partitions.log_dirs.dirs {
-            // As a rule there is none.
-            let _ = std::fs::remove_file(directory.path.join(self.file_name()));
+            for name in self.file_names() {
+                // As a rule there is none.
+                let _ = std::fs::remove_file(directory.path.join(name));
+            }
         }
     }
 }
@@ -60,11 +67,12 @@ struct OpenFile {
 }
 
 impl OpenFile {
-    fn create(path: PathBuf) -> io::Result<Self> {
-        if !OPEN_PATHS.lock().insert(path.clone()) {
-            let reason = format!("{} is still in use", path.display());
+    fn create(directory: &Path, purpose: ScratchUse) -> io::Result<Self> {
+        let mut paths = purpose.file_names().iter().map(|name| directory.join(name));
+        let Some(path) = paths.find(|path| OPEN_PATHS.lock().insert(path.clone())) else {
+            let reason = format!("a scratch file in {} is still in use", directory.display());
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, reason));
-        }
+        };
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
         match options.open(&path) {
@@ -146,8 +154,8 @@ impl Scratch {
                 index,
                 threads: Handle::current(),
             };
-            let path = dir.path.join(purpose.file_name());
-            match directory.run(move || OpenFile::create(path)) {
+            let path = dir.path.clone();
+            match directory.run(move || OpenFile::create(&path, purpose)) {
                 Ok(open) => {
                     return Ok(Self {
                         path: open.path.clone(),

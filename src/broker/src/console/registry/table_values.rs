@@ -1,7 +1,7 @@
 //! Decodes the values of a Parquet segment for the column `value_json`, as the console shows them.
 //!
 //! A value without a schema id, or with a schema that the registry lacks, stays null. While the
-//! registry is down, the upload fails and is retried, but not for longer than an hour.
+//! registry is down, the upload fails and is retried, as long as its [`RegistryOutage`] says.
 
 use std::collections::HashMap;
 use std::io;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use strandline_api::RequestHandler;
 use strandline_decode::{Dates, Frame, Schema, SchemaId};
-use strandline_remote::ValueDecoders;
+use strandline_remote::{RegistryOutage, ValueDecoders};
 use strandline_table::{GatheredBlock, JsonRenderer};
 use strandline_tiering::upload::ValueDecoder;
 use strandline_types::sync::Mutex;
@@ -43,10 +43,11 @@ impl Outage {
 pub(crate) fn value_decoders(handler: RequestHandler) -> ValueDecoders {
     let cache = SchemaCache::default();
     let outage = Arc::<Outage>::default();
-    Box::new(move |topic| {
+    Box::new(move |topic, conduct| {
         Box::new(SegmentValues {
             registry: Schemas::of_broker(&handler, cache.clone()),
             outage: outage.clone(),
+            conduct,
             topic: topic.to_owned(),
             schemas: HashMap::new(),
             schema_bytes: 0,
@@ -61,6 +62,7 @@ struct SegmentValues {
     /// `None` if the broker has no registry.
     registry: Option<Schemas>,
     outage: Arc<Outage>,
+    conduct: RegistryOutage,
     topic: String,
     /// `None` for a lookup that has failed.
     schemas: HashMap<SchemaId, Option<Arc<Schema>>>,
@@ -100,7 +102,8 @@ impl SegmentValues {
             Err(reason) => {
                 let registry = self.registry.as_ref();
                 let is_down = registry.is_none_or(Schemas::is_registry_unavailable);
-                if is_down && self.outage.is_young(Instant::now()) {
+                let is_patient = self.conduct == RegistryOutage::Wait;
+                if is_down && (self.outage.is_young(Instant::now()) || is_patient) {
                     return Err(io::Error::other(format!(
                         "value_json waits, because {reason}"
                     )));

@@ -13,7 +13,7 @@ use super::security::Secured;
 use crate::commands::{environment, parse_overrides, tell_oddities};
 
 /// Short intervals show tiered storage at work.
-const DEFAULTS: [(&str, &str); 9] = [
+const DEFAULTS: [(&str, &str); 10] = [
     ("node.id", "1"),
     ("offsets.topic.replication.factor", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
@@ -23,6 +23,7 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("log.retention.check.interval.ms", "5000"),
     ("strandline.remote.restore.point.interval.ms", "60000"),
     ("strandline.remote.store.create.bucket", "true"),
+    ("strandline.table.interval.ms", "2000"),
 ];
 
 /// The keys that give access to the store of `--remote`.

@@ -3,13 +3,13 @@
 use indicatif::HumanBytes;
 use strandline_broker::operations::TableStatus;
 
-use super::duration;
 use super::screen::{counted, some_of};
+use super::{duration, now_ms};
 use crate::http_get::{Pages, body_of_success};
 
 const ROUTE: &str = "/tier/tables";
 
-/// Adds a warning for each table that lacks offsets or was not read. An earlier release has no tables.
+/// Adds a warning for each table that lacks offsets, is behind or was not read. An earlier release has no tables.
 pub(super) async fn read(
     pages: &Pages,
     topic: Option<&str>,
@@ -36,6 +36,14 @@ fn warning(status: &TableStatus) -> Option<String> {
     if let Some(error) = &status.error {
         return Some(format!("the table of {topic} was not read: {error}"));
     }
+    if status.has_table && status.table.is_none() {
+        return Some(format!("the table of {topic} is not written yet"));
+    } else if let Some(since_ms) = status.behind_since_ms {
+        let lag = duration(now_ms().saturating_sub(since_ms).max(0));
+        return Some(format!(
+            "the table of {topic} is {lag} behind its uploads; the log of the live broker with the lowest id has the reason"
+        ));
+    }
     let (first, others) = status.table.as_ref()?.missing_offsets.split_first()?;
     let more = match others.len() {
         0 => String::new(),
@@ -53,15 +61,6 @@ fn ratio(segment_bytes: u64, file_bytes: u64) -> String {
     }
     let share = file_bytes as f64 / segment_bytes.max(1) as f64;
     format!(", {share:.2} of their size as segments")
-}
-
-/// The segments that do not have their topic's format yet.
-fn unconverted(status: &TableStatus) -> u64 {
-    match &status.table {
-        Some(table) => table.plain_segments,
-        None if status.has_table => status.segments.saturating_sub(status.parquet_segments),
-        None => status.parquet_segments,
-    }
 }
 
 /// A line or two for each topic.
@@ -86,10 +85,8 @@ pub(super) fn details(tables: &[TableStatus], now_ms: i64) -> Vec<String> {
                 ratio(table.segment_bytes, table.file_bytes),
                 duration(now_ms.saturating_sub(table.updated_ms).max(0)),
             ));
-        } else if status.has_table && status.error.is_none() {
-            lines.push(format!("table {topic}: not written yet"));
         }
-        if let left @ 1.. = unconverted(status) {
+        if let left @ 1.. = status.unconverted_segments {
             let format = if status.has_table {
                 "parquet"
             } else {
@@ -119,8 +116,15 @@ pub(super) fn totals(tables: &[TableStatus]) -> Vec<String> {
             ratio(segment_bytes, file_bytes)
         ));
     }
-    let converting = || tables.iter().filter(|status| unconverted(status) > 0);
-    if let left @ 1.. = converting().map(unconverted).sum::<u64>() {
+    let converting = || {
+        tables
+            .iter()
+            .filter(|status| status.unconverted_segments > 0)
+    };
+    if let left @ 1.. = converting()
+        .map(|status| status.unconverted_segments)
+        .sum::<u64>()
+    {
         let topics: Vec<_> = converting().map(|status| status.topic.clone()).collect();
         let topics = some_of(topics.into_iter());
         let segments = counted(left as usize, "segment");

@@ -1,5 +1,5 @@
-//! Repairs a Parquet file by replacing it with a plain segment, which the leader then converts. An
-//! encoder need not write the same bytes twice, so the file cannot be written again under its key.
+//! Repairs a Parquet file by replacing it with a new one, to which the leader may then add `value_json`.
+//! An encoder need not write the same bytes twice, so the file cannot be written again under its key.
 //! Clones and earlier restore points keep the fault.
 //!
 //! Crash consistency: the replacement is announced only after its upload, because the leader abandons
@@ -14,9 +14,10 @@ use futures::FutureExt;
 use strandline_metadata::controller::{Replacement, TierAction, TierRequest};
 use strandline_tiering::merge::output_of;
 use strandline_tiering::table::facts_of;
+use strandline_tiering::upload::Encoding;
 use strandline_types::{
-    EpochStart, LeaderEpoch, ObjectKind, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata,
-    TopicIdPartition,
+    EpochStart, LeaderEpoch, ObjectKind, ObjectName, RemoteFormat, RemoteLogSegmentId,
+    RemoteLogSegmentMetadata, TopicIdPartition,
 };
 use strandline_wire::batch::{split_batches, verify_crc};
 use uuid::Uuid;
@@ -25,6 +26,7 @@ use super::Step;
 use super::repair::{no_copy, no_leader, storage_class_of};
 use super::side::TransactionScan;
 use crate::hung_disk::unless_hung;
+use crate::upload::encoding::row_rules;
 use crate::{RecoveryError, Scratch};
 
 const SCAN_BYTES: u64 = 4 << 20;
@@ -50,7 +52,7 @@ impl Step<'_> {
         let class = storage_class_of(&image, topic_id);
         let uploader = recovery.tier.uploader.with_storage_class(class);
         let inputs = std::slice::from_ref(entry);
-        let id = RemoteLogSegmentId(Uuid::new_v4());
+        let id = RemoteLogSegmentId(Uuid::new_v4()).in_format(RemoteFormat::Parquet);
         let started = output_of(inputs, id, leader, uploader.planned(bytes)).ok_or_else(no_copy)?;
         self.check_writable(&ObjectName {
             store: uploader.store_id.clone(),
@@ -58,7 +60,11 @@ impl Step<'_> {
         })
         .await?;
         let topic = image.topic_by_id(topic_id).map(|topic| &*topic.name);
-        let upload = Box::pin(uploader.upload_named(&started, &files, check, topic));
+        // A plain segment would be larger, and retention would delete records for it.
+        let rules = row_rules(&image, &started, &files, inputs).ok_or_else(no_copy)?;
+        let encoding = Box::new(Encoding::new(recovery.tier.encoders.clone(), rules, None));
+        let upload = uploader.upload_encoded(&started, &files, check, topic, Some(encoding));
+        let upload = Box::pin(upload);
         let output = unless_hung(&recovery.partitions, scratch.log_dir(), upload.map(Ok)).await??;
         let mut actions = Vec::new();
         let current = recovery.image();

@@ -43,6 +43,13 @@ pub(super) struct TransactionScan {
 }
 
 impl TransactionScan {
+    /// A Parquet file may lack the batches that were deleted before it was written.
+    fn begins_at(&self, key: &ObjectKey) -> bool {
+        self.first_offset.is_some_and(|first| {
+            first == key.base_offset || first > key.base_offset && key.id.format().is_parquet()
+        })
+    }
+
     pub fn add(&mut self, bytes: &[u8]) {
         if self.is_corrupt {
             return;
@@ -167,7 +174,7 @@ impl Step<'_> {
         let length = object_size(self.store(), &object).await?;
         let crc = scan.add_object(self.store(), &object, length).await?;
         let end_offset = scan.end_offset;
-        if scan.first_offset != Some(key.base_offset) || end_offset < least_end {
+        if !scan.begins_at(&key) || end_offset < least_end {
             return Err(ObjectError::Corrupt(object).into());
         }
         for next in later {
@@ -177,7 +184,7 @@ impl Step<'_> {
             let object = next.sibling(ObjectKind::Log);
             let length = object_size(self.store(), &object).await?;
             scan.add_object(self.store(), &object, length).await?;
-            if scan.first_offset != Some(next.key.base_offset) {
+            if !scan.begins_at(&next.key) {
                 return Err(ObjectError::Corrupt(object).into());
             }
         }

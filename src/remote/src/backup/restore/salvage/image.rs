@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strandline_metadata::config::{BrokerConfig, TopicConfig};
+use strandline_metadata::config::{BrokerConfig, FORMAT_KEY, TABLE_JSON_KEY, TopicConfig};
 use strandline_metadata::features::founding_levels;
 use strandline_metadata::{
     ClusterImage, ConfigResource, MetadataRecord, TieringState, UnplacedTopic, UnplacedTopics,
 };
-use strandline_types::{RemoteLogSegmentMetadata, TopicIdPartition};
+use strandline_types::{
+    RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
+};
 
 use super::scan::Salvage;
 
@@ -22,7 +24,8 @@ pub fn first_image(
     image.apply(MetadataRecord::NewestUpload(salvage.newest_upload));
     let configs = topic_configs(config);
     for (id, topic) in salvage.topics {
-        for (key, value) in configs.clone() {
+        let entries = topic.logs.values().flat_map(|log| &log.entries);
+        for (key, value) in configs.clone().into_iter().chain(format_configs(entries)) {
             image.apply(MetadataRecord::Config {
                 resource: ConfigResource::Topic(topic.name.clone()),
                 key,
@@ -63,6 +66,23 @@ pub fn first_image(
     }
     image.apply(MetadataRecord::UnplacedTopics(Some(unplaced)));
     image
+}
+
+/// A topic with Parquet files keeps their format. A conversion back would multiply its size.
+fn format_configs<'a>(
+    entries: impl Iterator<Item = &'a RemoteLogSegmentMetadata>,
+) -> Vec<(String, String)> {
+    let ids = entries
+        .map(|entry| entry.id)
+        .filter(|id| id.format().is_parquet());
+    let newest = ids.max_by_key(|id| id.upload_number());
+    let configs: &[_] = match newest.map_or_default(RemoteLogSegmentId::format) {
+        RemoteFormat::Segment => &[],
+        RemoteFormat::Parquet => &[(FORMAT_KEY, "parquet")],
+        RemoteFormat::ParquetWithJson => &[(FORMAT_KEY, "parquet"), (TABLE_JSON_KEY, "true")],
+    };
+    let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
+    configs.iter().map(owned).collect()
 }
 
 /// The bucket does not have a topic's settings, and the broker's defaults could delete years of
