@@ -11,6 +11,7 @@ mod expected_errors;
 mod limits;
 mod link;
 mod network;
+mod parquet;
 mod recovery;
 mod registry;
 mod remote;

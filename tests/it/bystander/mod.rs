@@ -20,6 +20,7 @@ mod lanes;
 mod links;
 mod long_requests;
 mod new_replicas;
+mod parquet;
 mod producer_ids;
 mod registry;
 mod request_memory;

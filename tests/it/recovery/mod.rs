@@ -32,7 +32,7 @@ pub const RETENTION: &str = "strandline.remote.restore.point.retention.ms";
 /// After the first one, restore points are taken only on request.
 pub const ON_REQUEST: (&str, &str) = (INTERVAL, "3600000");
 pub const TOPIC_RESOURCE: i8 = 2;
-const BROKER_RESOURCE: i8 = 4;
+pub const BROKER_RESOURCE: i8 = 4;
 
 /// The status and the JSON body. Each of `headers` ends its line.
 pub async fn request(address: &str, line: &str, headers: &str) -> (u16, Value) {

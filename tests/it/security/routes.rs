@@ -137,3 +137,37 @@ async fn a_denied_topic_is_no_source_of_a_clone_or_an_undelete() {
             .await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_catalog_shows_a_table_only_to_the_readers_of_its_topic() {
+    let tier = strandline_tests::SharedTier::default();
+    let own_login = ("strandline.http.security.protocol", "SASL_PLAINTEXT");
+    let settings = [own_login, ("strandline.http.readers", "User:bob")];
+    let mut broker = start_with_users(&tier.properties(&settings)).await;
+    let mut admin = client_of(&broker, "admin").await;
+    for topic in ["orders", "salaries"] {
+        let created = admin.create_topic(topic, 1, &crate::parquet::TABLE);
+        created.await.unwrap();
+    }
+    let acl = "--add --allow-principal User:alice --operation Read --topic orders";
+    assert!(administer(&broker, "kafka-acls", acl).await);
+    let tables = "GET /iceberg/v1/namespaces/kafka/tables";
+    for (user, readable) in [
+        ("alice", &["orders"][..]),
+        ("bob", &[]),
+        ("admin", &["orders", "salaries"]),
+    ] {
+        let login = format!("Authorization: {}\r\n", basic(user, user));
+        let (_, listed) = crate::recovery::request(&broker.http_address(), tables, &login).await;
+        let names = listed["identifiers"].as_array().unwrap().iter();
+        assert!(names.map(|table| &table["name"]).eq(readable), "{listed}");
+        for topic in ["orders", "salaries"] {
+            let served = is_served(&broker, &format!("{tables}/{topic}"), DIRECT, user).await;
+            assert_eq!(served, readable.contains(&topic), "{user}, {topic}");
+        }
+    }
+    for user in ["", "nobody"] {
+        assert!(!is_served(&broker, tables, DIRECT, user).await);
+    }
+    broker.stop().await;
+}

@@ -156,7 +156,7 @@ async fn a_setting_without_a_row_is_reported() {
         &GROUPS,
     ]
     .concat();
-    // `cluster::cordon`, `registry::serving`, `replica::recycling` and the modules of `remote` change their settings at run time.
+    // `cluster::cordon`, `registry::serving`, `replica::recycling` and the modules of `remote` and `parquet` change their settings at run time.
     let tested = [
         dynamic(&rows),
         TOPIC_DEFAULTS.into(),
@@ -179,6 +179,8 @@ async fn a_setting_without_a_row_is_reported() {
             ("strandline.relay.interval.ms", "10"),
             ("strandline.relay.timeout.ms", "20"),
             ("strandline.relay.min.bytes.per.second", "1000000000"),
+            ("strandline.table.file.retention.ms", "0"),
+            ("strandline.table.interval.ms", "100"),
         ],
     ]
     .concat();

@@ -7,6 +7,7 @@ use strandline_log::LeaderEpochs;
 use strandline_metadata::RemoteLogImage;
 use strandline_tiering::lineage::{holder, lineage_of};
 use strandline_tiering::manifest::ManifestPage;
+use strandline_tiering::table::rows_start;
 use strandline_types::{
     EpochStart, ObjectKind, ObjectName, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicId,
 };
@@ -21,6 +22,8 @@ pub struct Object {
     pub name: ObjectName,
     pub bundle: Option<RemoteLogSegmentId>,
     pub records: Vec<Record>,
+    /// In a Parquet file, the records below have no rows.
+    pub rows_from: i64,
     pub lineage: LeaderEpochs,
     pub page: Option<Arc<ManifestPage>>,
 }
@@ -37,9 +40,20 @@ impl Object {
             bundle: entry.bundle(),
             entry: entry.clone(),
             records,
+            rows_from: 0,
             lineage,
             page: None,
         }
+    }
+
+    /// The object as a broker writes it that knows `log`, in place of `inputs`.
+    pub fn with_rows(
+        self,
+        log: Option<&Arc<RemoteLogImage>>,
+        inputs: &[RemoteLogSegmentMetadata],
+    ) -> Self {
+        let rows_from = log.map_or(0, |log| rows_start(log, self.entry.end_offset, inputs));
+        Self { rows_from, ..self }
     }
 
     pub fn page(entry: &RemoteLogSegmentMetadata, page: Arc<ManifestPage>) -> Self {

@@ -95,6 +95,7 @@ pub struct Partition {
     pub rules: TierRules,
     pub compacted_since: Option<i64>,
     pub is_clone: bool,
+    pub is_parquet: bool,
     pub history: History,
 }
 
@@ -157,6 +158,7 @@ impl Cluster {
         cluster.flushes = scenario.is_clean || cluster.random.random();
         (0..3).for_each(|at| cluster.register(at));
         cluster.set_level(match scenario.level {
+            Level::Three if scenario.switches_formats => 5,
             Level::Three if scenario.skips_uploaded => 4,
             Level::Three => 3,
             _ => 2,
@@ -176,6 +178,7 @@ impl Cluster {
                 },
                 compacted_since: (scenario.is_compacted && number == 0).then_some(0),
                 is_clone: false,
+                is_parquet: scenario.switches_formats && cluster.mixing.random(),
                 history: History::new(scenario.is_clean),
             };
             cluster
@@ -340,6 +343,9 @@ impl Cluster {
         if self.scenario.is_mixed {
             self.step_points();
             self.step_rewrites(busy);
+        }
+        if self.scenario.switches_formats {
+            self.step_formats(busy);
         }
         if self.scenario.loses_pages {
             self.step_losses(any);

@@ -10,6 +10,7 @@ mod cluster;
 mod collector;
 mod disk;
 mod effects;
+mod formats;
 mod operations;
 mod oracle;
 mod points;
@@ -63,6 +64,8 @@ pub struct Scenario {
     pub loses_pages: bool,
     /// Level 4, at which new replicas start after the uploaded segments. Needs [`Level::Three`].
     pub skips_uploaded: bool,
+    /// Level 5, at which topics change `strandline.remote.format`. Needs `is_mixed`.
+    pub switches_formats: bool,
 }
 
 impl Scenario {
@@ -81,6 +84,7 @@ impl Scenario {
             store_hangs: false,
             loses_pages: false,
             skips_uploaded: false,
+            switches_formats: false,
         }
     }
 

@@ -44,6 +44,11 @@ impl Cluster {
         configs
             .into_iter()
             .chain(retention)
+            .chain(
+                partition
+                    .is_parquet
+                    .then_some(("strandline.remote.format", "parquet")),
+            )
             .map(|(key, value)| (key.into(), value.into()))
             .collect()
     }

@@ -145,6 +145,9 @@ impl Cluster {
             return Ok(());
         }
         self.reads_one_log(at)?;
+        if self.scenario.switches_formats {
+            self.check_table(at, false)?;
+        }
         if !self.partitions[at / 3].history.is_exact {
             return Ok(());
         }
@@ -310,6 +313,9 @@ impl Cluster {
         self.partitions[at / 3].history.disabled_in = None;
         self.reads_one_log(at)?;
         self.check_compacted(at)?;
+        if self.scenario.switches_formats {
+            self.check_table(at, true)?;
+        }
         let partition = &self.partitions[at / 3];
         let disk = &self.replicas[at].disk;
         let stable = disk

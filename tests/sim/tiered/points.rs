@@ -209,6 +209,8 @@ impl Cluster {
 
     fn upload_tail(&mut self, point: u64, captured: Captured, draft: &mut Draft) -> Option<Served> {
         let partition = self.id(captured.at);
+        // The last tail of a topic that was deleted during the pause does not come from this capture.
+        draft.image.partition(partition)?;
         let replica = &self.replicas[captured.at];
         let mut tail = draft
             .uploads

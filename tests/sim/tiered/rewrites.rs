@@ -18,7 +18,7 @@ use strandline_tiering::machine::{Event, Outcome, Task};
 use strandline_tiering::merge::output_of;
 use strandline_tiering::side::KeyHash;
 use strandline_types::{
-    BrokerId, Contents, LeaderEpoch, RemoteLogSegmentId, RemoteLogSegmentMetadata,
+    BrokerId, Contents, LeaderEpoch, RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentMetadata,
     RemoteLogSegmentState,
 };
 use uuid::Uuid;
@@ -96,6 +96,8 @@ struct Rewriter {
     at: usize,
     image: Arc<ClusterImage>,
     leader: (BrokerId, LeaderEpoch),
+    /// Other rewrites keep the format of their inputs.
+    converts_to: Option<RemoteFormat>,
 }
 
 impl Cluster {
@@ -159,7 +161,11 @@ impl Cluster {
 
     pub fn finish_rewrites(&mut self, at: usize) {
         self.follow_compaction(at);
-        for begin in [Self::begin_round, Self::begin_merges] {
+        for begin in [
+            Self::begin_round,
+            Self::begin_merges,
+            Self::begin_conversions,
+        ] {
             begin(self, at);
             while self.advance_jobs(at) {}
         }
@@ -234,7 +240,12 @@ impl Cluster {
             leader,
             tiering_epoch(&image, self.id(at)),
         );
-        leads.then_some(Rewriter { at, image, leader })
+        leads.then_some(Rewriter {
+            at,
+            image,
+            leader,
+            converts_to: None,
+        })
     }
 
     fn request(&self, rewriter: &Rewriter, action: TierAction) -> TierRequest {
@@ -384,6 +395,18 @@ impl Cluster {
         }
     }
 
+    /// Returns whether the replica leads, and has no other rewrite.
+    pub fn convert(&mut self, at: usize, runs: Vec<Inputs>, format: RemoteFormat) -> bool {
+        let is_free = !self.brokers[at % 3].jobs.rewrites(at);
+        let Some(mut rewriter) = self.rewriter(at).filter(|_| is_free) else {
+            return false;
+        };
+        rewriter.converts_to = Some(format);
+        let rewrite = |inputs| Request::Rewrite(rewriter.clone(), inputs, None);
+        self.claim(at, runs.into_iter().rev().map(rewrite).collect());
+        true
+    }
+
     fn begin_round(&mut self, at: usize) {
         if let Some(requests) = self.plan_round(at) {
             self.claim(at, requests);
@@ -521,7 +544,13 @@ impl Cluster {
         lineage.truncate_from_end(end_offset);
         let kept = records.iter().filter(|record| !record.is_removed).count() as u64;
         let bytes = (kept * self.replicas[rewriter.at].disk.record_bytes).max(1);
-        let id = self.new_id(rewriter.at);
+        let mut formats = inputs.iter().map(|input| input.id.format());
+        let format = rewriter
+            .converts_to
+            .or(formats.find(|one| one.is_parquet()));
+        let id = self
+            .new_id(rewriter.at)
+            .in_format(format.unwrap_or_default());
         let entry = output_of(
             inputs,
             id,
@@ -529,6 +558,9 @@ impl Cluster {
             Contents::own((bytes, 0), (0, 0)),
         )?;
         self.count("clone rewritten", self.partitions[rewriter.at / 3].is_clone);
-        Some(Object::segment(&entry, records, lineage))
+        Some(
+            Object::segment(&entry, records, lineage)
+                .with_rows(self.heard_log(rewriter.at), inputs),
+        )
     }
 }

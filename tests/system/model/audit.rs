@@ -32,6 +32,7 @@ pub fn audit(run: &Run, rng: &mut StdRng) -> Result<()> {
         if run.has_share_group && !run.has_failed() {
             auditor.check_dead_letters(topic)?;
         }
+        auditor.audit_table(topic)?;
         auditor.audit_bucket(topic)
     });
     let mut auditor = Worker::new(run, "audit".into(), rng.random());

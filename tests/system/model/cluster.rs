@@ -72,6 +72,8 @@ strandline.stray.retention.ms=5000
 strandline.producer.memory.bytes=1048576
 strandline.relay.min.bytes.per.second=0
 strandline.relay.interval.ms=10
+strandline.table.interval.ms=300
+strandline.table.file.retention.ms=1000
 ";
 
 /// Each seed takes one value of each of these settings.

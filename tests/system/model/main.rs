@@ -28,6 +28,9 @@ mod s3;
 mod security;
 mod settings;
 mod store;
+#[allow(dead_code, reason = "the integration tests use the rest")]
+#[path = "../../harness/table.rs"]
+mod table;
 mod violation;
 #[allow(dead_code, reason = "other suites use the rest")]
 #[path = "../../harness/wait.rs"]

@@ -71,6 +71,7 @@ impl Worker<'_> {
             client.call_route("POST", "/tier/restore/finish")
         })?;
         run.count("(clusters restored from a restore point)");
+        run.logs().try_for_each(|topic| self.audit_table(topic))?;
         let undeleted = self.rng.random_range(run.logs());
         self.delete_and_undelete(undeleted)?;
         self.salvage(undeleted)

@@ -17,7 +17,7 @@ use crate::audit::audit;
 use crate::client::PartitionState;
 use crate::cluster::Cluster;
 use crate::history::History;
-use crate::layout::{FIRST_LOGS, LOGS, TOPICS, topic_of};
+use crate::layout::{ERASED, FIRST_LOGS, LOGS, TOPICS, topic_of};
 use crate::model::{ClonedTopic, Model, TopicId};
 use crate::operations::{self, Role, Schemas, Worker};
 use crate::options::Options;
@@ -45,6 +45,7 @@ pub struct Run {
     pub history: History,
     pub cuts: AtomicUsize,
     pub has_share_group: bool,
+    pub has_tables: bool,
     /// During the workload. All seeds have them after the audit.
     pub has_restore_points: bool,
     pub clones: Mutex<Vec<ClonedTopic>>,
@@ -147,6 +148,7 @@ impl Run {
             history: History::default(),
             cuts: AtomicUsize::new(0),
             has_share_group: options.includes("consume_as_share_member"),
+            has_tables: options.includes("switch_format"),
             has_restore_points: !seed.is_multiple_of(3) && !options.without_restore,
             clones: Mutex::default(),
             states: Mutex::default(),
@@ -277,6 +279,9 @@ impl Run {
             if options.includes("switch_relay") {
                 setup.choose_relay(topic)?;
             }
+            if options.includes("switch_format") {
+                setup.choose_format(topic)?;
+            }
         }
         for _ in TOPICS..FIRST_LOGS {
             setup.add_partition()?;
@@ -284,6 +289,9 @@ impl Run {
         let erases = options.includes("erase_value");
         if erases {
             setup.create_erased_topic()?;
+            if options.includes("switch_format") {
+                setup.choose_format(ERASED)?;
+            }
         }
         setup.create_flooded_topic()?;
         setup.create_framed_topic()?;

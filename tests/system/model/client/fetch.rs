@@ -166,14 +166,14 @@ fn decode_records(plan: FetchPlan, partition: PartitionData) -> Result<Fetched> 
     Ok(fetched)
 }
 
-pub(super) fn record_id(record: &Record) -> Result<RecordId> {
+pub fn record_id(record: &Record) -> Result<RecordId> {
     let header = record.headers.iter().find(|h| h.key == ID_HEADER);
     let bytes = header.and_then(|header| header.value.as_deref());
     let bytes = bytes.with_context(|| format!("offset {} has no id", record.offset))?;
     Ok(RecordId(u64::from_be_bytes(bytes.try_into()?) as usize))
 }
 
-pub(super) fn payload(record: Record) -> Payload {
+pub fn payload(record: Record) -> Payload {
     Payload {
         key: record.key.unwrap_or_default(),
         value: record.value,

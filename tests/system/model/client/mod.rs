@@ -27,7 +27,7 @@ use strandline_wire::{ErrorCode, text};
 
 use self::connection::Connection;
 pub use self::coordinators::{Protocol, Session};
-pub use self::fetch::FetchPlan;
+pub use self::fetch::{FetchPlan, payload, record_id};
 pub use self::produce::{Batch, ID_HEADER};
 pub use self::share::{Acquisition, ShareSession};
 use crate::cluster::NodeId;

@@ -63,6 +63,7 @@ impl Client<'_> {
                 "compaction_written_bytes",
                 "(brokers that compacted remote segments)",
             ),
+            ("converted_bytes", "(brokers that converted segments)"),
             ("merged_bytes", "(brokers that merged bundled segments)"),
         ] {
             if page.lines().any(|line| {

@@ -6,6 +6,8 @@ use crate::violation::{Rule, Violation};
 
 /// Upper bound of the bytes that an offset takes besides key and value: a batch header, a record header, a codec's frame.
 const OVERHEAD_BYTES: i64 = 200;
+/// The same for the footer of a Parquet file, which may have only one offset.
+const FOOTER_BYTES: i64 = 2_000;
 /// Upper bound of the bytes of markers that no reader has seen yet.
 const UNSEEN_MARKER_BYTES: i64 = 8 << 10;
 
@@ -19,6 +21,7 @@ pub(super) struct Permissions {
     delete_retention_ms: Option<i64>,
     tiered: bool,
     untiered: bool,
+    parquet: bool,
 }
 
 /// A local retention that was in force for some time.
@@ -73,6 +76,11 @@ impl Model {
         for replaced in all.chain(last) {
             replaced.until_offset = replaced.until_offset.min(end_offset);
         }
+    }
+
+    /// Registers that the Parquet format is about to be requested.
+    pub fn permit_parquet(&mut self, topic: TopicId) {
+        self.logs[topic].permissions.parquet = true;
     }
 
     /// Registers a DeleteRecords that is about to be sent.
@@ -200,8 +208,9 @@ impl Model {
         let mut behind = UNSEEN_MARKER_BYTES;
         behind += unplaced.map(|r| bytes(r) + OVERHEAD_BYTES).sum::<i64>();
         let end_offset = self.logs[topic].end_offset();
+        let footer_bytes = i64::from(self.logs[topic].permissions.parquet) * FOOTER_BYTES;
         for (offset, record) in self.records_in(topic, 0, end_offset).rev() {
-            if behind + (end_offset - offset) * OVERHEAD_BYTES >= retention_bytes {
+            if behind + (end_offset - offset) * (OVERHEAD_BYTES + footer_bytes) >= retention_bytes {
                 return offset + 1;
             }
             behind += bytes(record);

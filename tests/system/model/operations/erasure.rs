@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use strandline_table::LogDecoder;
 use strandline_wire::ErrorCode;
 use strandline_wire::batch::{BatchBuilder, RecordHeader, RecordToWrite};
 use strandline_wire::compression::Compression;
@@ -200,8 +201,12 @@ impl Worker<'_> {
     }
 }
 
+/// Also looks into a Parquet file.
 fn has_marker(bytes: &[u8]) -> bool {
-    memchr::memmem::find(bytes, MARKER).is_some()
+    let has = |bytes: &[u8]| memchr::memmem::find(bytes, MARKER).is_some();
+    let mut decoder = LogDecoder::default();
+    decoder.push(bytes);
+    has(bytes) || std::iter::from_fn(|| decoder.next_bytes().ok()?).any(|batches| has(&batches))
 }
 
 fn find_marker(path: &Path) -> Option<PathBuf> {

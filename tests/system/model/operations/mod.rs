@@ -8,6 +8,7 @@ mod console;
 mod erasure;
 mod faults;
 mod flood;
+mod formats;
 mod mirror;
 mod power;
 mod reads;
@@ -150,6 +151,7 @@ pub const OPERATIONS: &[Operation] = &[
     operation!(Admin, 6, change_settings),
     operation!(Admin, 4, switch_relay),
     operation!(Admin, 2, switch_bootstrap),
+    operation!(Admin, 6, switch_format),
     operation!(Admin, 3, delete_records),
     operation!(Admin, 5, elect_leader),
     operation!(Admin, 3, reassign),
