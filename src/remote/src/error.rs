@@ -34,6 +34,7 @@ pub enum RemoteLogError {
     #[error(
         "the partition would exceed retention.bytes by {0} bytes, and retention would delete records; raise retention.bytes"
     )]
+    #[doc(hidden)]
     ExceedsRetention(u64),
     #[error("eviction needs strandline.version 4")]
     NoEviction,

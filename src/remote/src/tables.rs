@@ -33,6 +33,7 @@ const STATUSES_AT_ONCE: usize = 16;
 /// A table counts as behind after three intervals, but not before this time.
 const MIN_LAG_MS: i64 = 10_000;
 
+#[doc(hidden)]
 #[derive(Debug, Error)]
 pub enum PublishError {
     #[error(transparent)]
@@ -50,6 +51,7 @@ struct RunningPublisher {
     _task: AbortOnDropHandle<()>,
 }
 
+#[doc(hidden)]
 pub struct TablePublishing {
     node: Arc<Node>,
     tier: Arc<Tier>,

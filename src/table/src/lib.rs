@@ -20,20 +20,29 @@
 
 #![doc(hidden)]
 
+#[doc(hidden)]
 mod block;
+#[doc(hidden)]
 pub mod iceberg;
 mod parquet;
+#[doc(hidden)]
 mod reader;
+#[doc(hidden)]
 mod summary;
 #[cfg(test)]
 mod tests;
 mod varint;
+#[doc(hidden)]
 mod writer;
 
+#[doc(hidden)]
 pub use block::{
     BLOCK_HEADER_BYTES, BlockError, BlockHeader, DecodedBlock, GatheredBlock, JsonRenderer,
     decode_block, is_parquet,
 };
+#[doc(hidden)]
 pub use reader::LogDecoder;
+#[doc(hidden)]
 pub use summary::{BlockEntry, FileFacts, FileSummary};
+#[doc(hidden)]
 pub use writer::{Effort, EncodeError, FileWriter, RowRules};

@@ -123,3 +123,20 @@ fn committed_offsets_groups_and_transactions_are_decoded() {
     }
     format("t", "Offsets").fails_with("has no key");
 }
+
+#[test]
+fn a_parquet_file_is_dumped_as_its_batches_and_corruption_is_reported() {
+    let scratch = Scratch::new();
+    let whole = include_bytes!("../../../../tests/fixtures/segment.parquet");
+    let dump = |bytes: &[u8]| {
+        std::fs::write(scratch.directory.path().join("0.log"), bytes).unwrap();
+        scratch.run("kafka-dump-log --print-data-log --files 0.log", b"")
+    };
+    let dumped = dump(whole).ok();
+    for text in ["endTxnMarker: ABORT", "offset: 11 ", "key: gone"] {
+        assert!(dumped.contains(text), "{text}: {dumped}");
+    }
+    let corrupt = [&whole[..100], &[!whole[100]], &whole[101..]].concat();
+    dump(&corrupt).fails_with("the block at position 0");
+    dump(&whole[..whole.len() - 1]).fails_with("the block at position");
+}

@@ -26,6 +26,7 @@ use crate::{RemoteLogManager, ScratchUse};
 /// A turn begins no conversion after so many task intervals, or after one if other topics wait.
 const TURN_INTERVALS: u32 = 10;
 
+#[doc(hidden)]
 pub struct FormatConversion {
     manager: Arc<RemoteLogManager>,
     failures: Arc<Mutex<Failures>>,

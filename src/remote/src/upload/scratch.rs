@@ -30,11 +30,12 @@ pub enum ScratchUse {
     Compaction,
     Merge,
     MergeInputs,
+    #[doc(hidden)]
     Conversion,
 }
 
 impl ScratchUse {
-    pub fn file_names(self) -> &'static [&'static str] {
+    pub(crate) fn file_names(self) -> &'static [&'static str] {
         match self {
             Self::Scrub => &[".scrub-segment"],
             Self::Compaction => &[".compacted-segment"],

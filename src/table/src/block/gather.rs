@@ -116,7 +116,7 @@ impl GatheredBlock {
         bytes.unwrap_or_default()
     }
 
-    /// The records of a batch that its rows rebuild come with their own timestamps. Those of a
+    /// The records of a batch that its rows rebuild come with their own timestamps. The records of a
     /// verbatim batch come with the timestamps that a consumer sees.
     pub(super) fn records_of(&self, batch: &GatheredBatch) -> Result<Records<'_>, RecordError> {
         let bytes = self.plain.get(batch.plain.clone()).unwrap_or_default();

@@ -27,7 +27,8 @@ pub(super) async fn dump(source: &Source, size: u64, options: &Options) -> Resul
         ahead = read(0, 0).await?;
     }
     if is_parquet(&ahead) {
-        return dump_parquet(source, size, ahead, options).await;
+        let dumped = dump_parquet(source, size, ahead, options).await;
+        return dumped.map_err(|error| error.to_string());
     }
     while position < size {
         if ahead.len() < BATCH_HEADER_BYTES {
@@ -61,19 +62,26 @@ pub(super) async fn dump(source: &Source, size: u64, options: &Options) -> Resul
     result
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the block at position {position}: {reason}")]
+struct UnreadableBlock {
+    position: u64,
+    reason: String,
+}
+
 /// Prints the batches as a consumer gets them. The position of a batch is that of its block.
 async fn dump_parquet(
     source: &Source,
     size: u64,
     front: Bytes,
     options: &Options,
-) -> Result<(), String> {
+) -> Result<(), UnreadableBlock> {
     let mut decoder = LogDecoder::default();
     decoder.push(&front);
     let mut read_bytes = front.len() as u64;
     loop {
         let position = decoder.position();
-        let at_block = |reason: String| format!("the block at position {position}: {reason}");
+        let at_block = |reason| UnreadableBlock { position, reason };
         match decoder.next_bytes().map_err(|e| at_block(e.to_string()))? {
             Some(_)
                 if options
@@ -90,7 +98,7 @@ async fn dump_parquet(
             }
             None if read_bytes < size => {
                 let end = size.min(read_bytes + READ_BYTES);
-                decoder.push(&source.read(read_bytes..end).await?);
+                decoder.push(&source.read(read_bytes..end).await.map_err(at_block)?);
                 read_bytes = end;
             }
             None => {

@@ -154,7 +154,7 @@ impl OpenSegment {
     }
 
     /// The batches that begin within `positions` and below the end of `offsets`: at most `max_bytes`, but at
-    /// least one. Those of a Parquet file come from one block, and none of them ends before `offsets`.
+    /// least one. In a Parquet file they come from one block, and none of them ends before `offsets`.
     pub async fn batches(
         &mut self,
         positions: Range<u64>,

@@ -104,7 +104,7 @@ impl Step<'_> {
         Ok(found_in.map(|found_in| (scratch, facts.segment_bytes, found_in)))
     }
 
-    /// Batches with a record for every offset, in the entry's epochs. Those are the entry's records,
+    /// Batches with a record for every offset, in the entry's epochs. They have the entry's records,
     /// unless compaction has removed some from it.
     async fn copy_every_offset(
         &mut self,
