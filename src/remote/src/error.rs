@@ -43,7 +43,12 @@ pub enum RemoteLogError {
     EvictionBlocked(String),
     #[error("the controller has not recorded that the earlier records are only in the bucket")]
     EvictionNotCommitted,
-    /// An error that is reported several times, such as that of a bundle for each of its partitions.
+    #[error(
+        "a segment is left as it is for at least an hour, or until the format or retention.bytes changes: {0}"
+    )]
+    #[doc(hidden)]
+    Skipped(std::sync::Arc<Self>),
+    /// The error of a bundle, for each of its partitions.
     #[error(transparent)]
     Bundle(std::sync::Arc<Self>),
     #[error(transparent)]

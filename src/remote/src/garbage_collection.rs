@@ -161,10 +161,14 @@ impl Task for GarbageCollection {
             }
         }
         self.round = (self.round + 1) % BUNDLE_INTERVALS;
-        let kept_ms = node
-            .config()
-            .number_of(keys::STRANDLINE_TABLE_FILE_RETENTION_MS);
-        self.collector.keep_parquet_files_for(kept_ms);
+        // A file leaves its table with the next version, up to an interval after its release.
+        let kept_ms = [
+            keys::STRANDLINE_TABLE_INTERVAL_MS,
+            keys::STRANDLINE_TABLE_FILE_RETENTION_MS,
+        ];
+        let [interval_ms, retention_ms] = kept_ms.map(|key| node.config().number_of(key));
+        self.collector
+            .keep_parquet_files_for(interval_ms.saturating_add(retention_ms));
         loop {
             let image = node.quorum.image();
             let is_own =

@@ -18,18 +18,20 @@ use strandline_node::tasks::{Scope, Task};
 use strandline_tiering::ownership::Purpose;
 use strandline_tiering::store::RemoteStore;
 use strandline_tiering::table::{
-    PublishedTable, Publisher, TableError, TableSummary, drop_other_tables, load_table,
+    Condition, PublishedTable, Publisher, TableError, TableSummary, drop_other_tables, load_table,
 };
 use strandline_types::TopicId;
 use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{OwnershipError, Tier, recheck};
+use crate::{OwnershipError, Tier, ensure, recheck};
 
 /// A publisher looks this often whether its interval has become shorter, and retries after this time.
 const TICK: Duration = Duration::from_secs(5);
-const STATUSES_AT_ONCE: usize = 16;
+const STATUSES_AT_ONCE: usize = 32;
+/// For all tables together, because operators ask for the status during an outage.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// A table counts as behind after three intervals, but not before this time.
 const MIN_LAG_MS: i64 = 10_000;
 
@@ -40,6 +42,12 @@ pub enum PublishError {
     Table(#[from] TableError),
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
+    #[error(
+        "the bucket has lost some of its metadata; queries fail until they are written again, within ten intervals"
+    )]
+    Lost,
+    #[error("the store has not responded within {} s", STATUS_TIMEOUT.as_secs())]
+    TimedOut,
     #[error("the table of {0} is not up to date: {1}")]
     OfTopic(Arc<str>, Arc<Self>),
 }
@@ -216,6 +224,10 @@ pub struct TableStatus {
     pub unconverted_segments: u64,
     /// The time of an upload that the table should have had for some intervals, and lacks.
     pub behind_since_ms: Option<i64>,
+    /// The remote segments have changed since the table was written.
+    pub is_outdated: bool,
+    /// `remote.log.copy.disable` keeps segments from being converted or rewritten.
+    pub is_paused: bool,
 }
 
 impl Tier {
@@ -236,8 +248,9 @@ impl Tier {
         ids.extend(image.table_topics().map(|topic| topic.id));
         let topics = ids.into_iter().filter_map(|id| image.topic_by_id(id));
         let topics = topics.filter(|topic| is_wanted(&topic.name));
+        let deadline = tokio::time::Instant::now() + STATUS_TIMEOUT;
         let reads: Vec<_> = topics
-            .map(|topic| self.table_status(image, topic.id, &topic.name))
+            .map(|topic| self.table_status(image, topic.id, &topic.name, deadline))
             .collect();
         let reads = futures::stream::iter(reads).buffer_unordered(STATUSES_AT_ONCE);
         let mut statuses: Vec<_> = reads.collect().await;
@@ -246,10 +259,38 @@ impl Tier {
         statuses
     }
 
-    async fn table_status(&self, image: &ClusterImage, id: TopicId, name: &str) -> TableStatus {
+    /// Sets the fields that come from the bucket.
+    async fn read_table(
+        &self,
+        image: &ClusterImage,
+        id: TopicId,
+        status: &mut TableStatus,
+    ) -> Result<(), PublishError> {
+        let Some(table) = self.table(id).await? else {
+            return Ok(());
+        };
+        let location = table.metadata.get("location").and_then(|url| url.as_str());
+        status.location = location.map(str::to_owned);
+        let condition = self.tables.condition(image, id, &table).await?;
+        ensure(condition != Condition::Incomplete, PublishError::Lost)?;
+        status.is_outdated = condition == Condition::Outdated;
+        status.table = table.summary();
+        Ok(())
+    }
+
+    async fn table_status(
+        &self,
+        image: &ClusterImage,
+        id: TopicId,
+        name: &str,
+        deadline: tokio::time::Instant,
+    ) -> TableStatus {
+        let is_copy_disabled = image.topic_configs(name).get("remote.log.copy.disable");
         let mut status = TableStatus {
             topic: name.to_owned(),
             has_table: image.has_table(id),
+            is_paused: is_copy_disabled
+                .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
             ..TableStatus::default()
         };
         let wanted = image.remote_format(id);
@@ -266,16 +307,9 @@ impl Tier {
             status.unconverted_segments += count * u64::from(format != wanted);
         }
         if status.has_table {
-            match self.table(id).await {
-                Ok(table) => {
-                    let location = |table: &PublishedTable| {
-                        Some(table.metadata.get("location")?.as_str()?.to_owned())
-                    };
-                    status.location = table.as_ref().and_then(location);
-                    status.table = table.as_ref().and_then(PublishedTable::summary);
-                }
-                Err(error) => status.error = Some(error.to_string()),
-            }
+            let read = tokio::time::timeout_at(deadline, self.read_table(image, id, &mut status));
+            let read = read.await.unwrap_or(Err(PublishError::TimedOut));
+            status.error = read.err().map(|error| error.to_string());
         }
         if let Some(table) = &status.table {
             // A page has the format of its first Parquet file, and the table knows its other segments.

@@ -138,6 +138,9 @@ impl FileWriter {
             self.block
                 .add(header, batch, &self.rules, &mut self.allowance);
             self.gathered_bytes += batch.len();
+            if self.block.is_full() {
+                return Ok(Some(std::mem::take(&mut self.block)));
+            }
         }
     }
 

@@ -97,3 +97,36 @@ async fn values_with_a_schema_have_json_also_in_earlier_files() {
     expect_table(&http, "t", &records(&broker, "t").await).await;
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_waits_for_a_registry_that_responds_with_an_error() {
+    use axum::http::StatusCode;
+    for status in [StatusCode::FORBIDDEN, StatusCode::INTERNAL_SERVER_ERROR] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let registry = axum::serve(listener, axum::Router::new().fallback(async move || status));
+        let waiting = async {
+            let mut broker = start(&[("strandline.console.schema.registry.url", &url)]).await;
+            filled(&broker, "t", &[&PROMPT[..], &[PARQUET, JSON]].concat(), 0).await;
+            let mut client = broker.client().await;
+            let records = [framed(1, &[14])];
+            client
+                .produce("t", 0, Compression::None, &records)
+                .await
+                .unwrap();
+            eventually("the status has the reason", || async {
+                broker
+                    .http_get("/tier/status")
+                    .await
+                    .find("value_json waits")
+            })
+            .await;
+            assert_eq!(offset_of(&broker, "t", LATEST_TIERED).await, -1);
+            broker.stop().await;
+        };
+        tokio::select! {
+            ended = registry => panic!("{ended:?}"),
+            () = waiting => {}
+        }
+    }
+}

@@ -127,11 +127,7 @@ async fn a_query_that_has_begun_can_read_its_files_until_their_retention_ends() 
     crate::replica::log_starts::delete_records(&mut connection, "t", 0, 295).await;
     let all = records_of(&written);
     expect_table(&http, "t", &all[295..]).await;
-    // Plain segments that are released later show that the collector has had its chance.
-    filled(&broker, "probe", &TIERED, 1000).await;
-    offloaded(&mut broker.client().await, "probe").await;
-    delete_topic(&broker.address(), "probe").await;
-    converted(&broker, PARQUET).await;
+    collect_a_plain_topic(&broker).await;
     let get = |url: &str| Some(std::fs::read(url.strip_prefix("file://")?).ok()?.into());
     let rows = rows_of(&planned, get).unwrap();
     assert!(rows.iter().map(|row| &row.record).eq(&all));
@@ -162,4 +158,41 @@ async fn a_shorter_interval_takes_effect_on_a_running_broker() {
     set(&broker, BROKER_RESOURCE, "", &[(INTERVAL, "100")]).await;
     assert_eq!(rows(&http, "t", 990).await.len(), 990);
     broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_stays_until_the_next_version_of_its_table_is_due() {
+    let mut broker = start(&[]).await;
+    let all = records_of(&offloaded_history(&broker, PARQUET, 300).await);
+    set(
+        &broker,
+        BROKER_RESOURCE,
+        "",
+        &[(QUICK_TABLES[0].0, "3600000")],
+    )
+    .await;
+    // A new publisher writes once, and then waits for the whole interval.
+    broker.stop().await;
+    std::fs::remove_dir_all(broker.path().join("remote/tables")).unwrap();
+    crate::server::restore::serve(&mut broker, "t").await;
+    let http = broker.http_address();
+    expect_table(&http, "t", &all).await;
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    crate::replica::log_starts::delete_records(&mut connection, "t", 0, 300).await;
+    eventually("the table is outdated", || async {
+        let (_, tables) = request(&http, "GET /tier/tables", "").await;
+        (tables[0]["is_outdated"] == true).then_some(())
+    })
+    .await;
+    collect_a_plain_topic(&broker).await;
+    expect_table(&http, "t", &all).await;
+    broker.stop().await;
+}
+
+/// Plain segments that are released later show that the collector has had its chance.
+async fn collect_a_plain_topic(broker: &TestBroker) {
+    filled(broker, "probe", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "probe").await;
+    delete_topic(&broker.address(), "probe").await;
+    converted(broker, PARQUET).await;
 }

@@ -51,7 +51,7 @@ fn varied(number: usize) -> RecordToWrite {
     };
     RecordToWrite {
         timestamp: timestamp(number % 3000),
-        key: (number % 7 != 0).then(|| format!("key{}", number % 50).into()),
+        key: (!number.is_multiple_of(7)).then(|| format!("key{}", number % 50).into()),
         value: match number % 11 {
             0 => None,
             1 => Some(vec![0xff, number as u8].into()),

@@ -1,7 +1,7 @@
 //! One manifest for each manifest page, and one for the other segments of each partition. So a new
 //! segment changes one manifest, however many segments the topic has.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -110,6 +110,12 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
+    /// `sizes` has the objects of the table.
+    pub fn is_among(&self, sizes: &BTreeMap<String, u64>) -> bool {
+        let object = self.object.as_ref();
+        object.is_none_or(|(name, bytes)| sizes.get(name) == Some(bytes))
+    }
+
     /// A lost object may be repaired without a change of the metadata.
     pub fn is_final(&self) -> bool {
         let mut reasons = self.missing.iter().map(|range| range.reason.as_str());

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::catalog::{HINT, TableSummary, load_table, metadata_name};
+use super::catalog::{HINT, PublishedTable, TableSummary, load_table, metadata_name};
 use super::manifests::{Manifest, Part, decode_note, encode_note, parts_of};
 use super::{TableError, folder_of, key_of};
 use crate::cache::ChunkCache;
@@ -79,11 +79,80 @@ impl TableStore {
         }
     }
 
+    /// Compares a version with the objects in the bucket, and with the remote segments.
+    pub async fn condition(
+        &self,
+        image: &ClusterImage,
+        topic: TopicId,
+        table: &PublishedTable,
+    ) -> Result<Condition, TableError> {
+        let Some(version) = self.version_of(topic, table).await? else {
+            return Ok(Condition::Incomplete);
+        };
+        let sizes = self.sizes(topic).await?;
+        let manifests = version.manifests.iter();
+        let own: BTreeSet<_> = manifests
+            .clone()
+            .map(|one| (one.partition, one.signature))
+            .collect();
+        let parts = parts_of(image, topic).into_iter();
+        Ok(if !manifests.clone().all(|one| one.is_among(&sizes)) {
+            Condition::Incomplete
+        } else if own == parts.map(|one| (one.partition, one.signature)).collect() {
+            Condition::Current
+        } else {
+            Condition::Outdated
+        })
+    }
+
+    /// `None` also for a version that was copied from another bucket, and so names the files there.
+    async fn version_of(
+        &self,
+        topic: TopicId,
+        table: &PublishedTable,
+    ) -> Result<Option<Version>, TableError> {
+        let folder = self.own()?.url_of(&key_of(topic, HINT));
+        let folder = folder.trim_end_matches(HINT);
+        let url = table.manifest_list_url();
+        let Some(name) = url.and_then(|url| url.strip_prefix(folder)) else {
+            return Ok(None);
+        };
+        let list = self.get(&key_of(topic, name)).await?;
+        let manifests = list.and_then(|list| decode_note(&list));
+        Ok(manifests.map(|manifests| Version {
+            number: table.version,
+            list_name: name.to_owned(),
+            manifests,
+        }))
+    }
+
+    /// The objects of a table, by name.
+    async fn sizes(&self, topic: TopicId) -> Result<BTreeMap<String, u64>, TableError> {
+        let own = self.own()?;
+        let mut sizes = BTreeMap::new();
+        let folder = own.keys.object(&folder_of(topic));
+        let mut listing = own.reads.list(Some(&folder));
+        while let Some(object) = listing.try_next().await? {
+            let name = object.location.filename().unwrap_or_default();
+            sizes.insert(name.to_owned(), object.size);
+        }
+        Ok(sizes)
+    }
+
     pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> Result<(), TableError> {
         let store = self.own()?;
         let path = store.keys.object(key);
         Ok(store.put_small(&path, bytes.into()).await?)
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    Current,
+    /// The remote segments have changed since.
+    Outdated,
+    /// The bucket lacks the manifest list or a manifest.
+    Incomplete,
 }
 
 /// The version in the bucket.
@@ -180,14 +249,7 @@ impl Publisher {
 
     /// Continues from the version in the bucket, as far as its objects are there.
     async fn compare_with_bucket(&mut self, store: &TableStore) -> Result<(), TableError> {
-        let own = store.own()?;
-        let mut sizes = BTreeMap::new();
-        let folder = own.keys.object(&folder_of(self.topic));
-        let mut listing = own.reads.list(Some(&folder));
-        while let Some(object) = listing.try_next().await? {
-            let name = object.location.filename().unwrap_or_default();
-            sizes.insert(name.to_owned(), object.size);
-        }
+        let sizes = store.sizes(self.topic).await?;
         self.current = self.read_version(store).await?;
         if let Some(current) = &self.current {
             let known = std::mem::take(&mut self.usable).into_iter();
@@ -195,10 +257,7 @@ impl Publisher {
             self.usable = current.manifests.iter().cloned().chain(drafts).collect();
         }
         // A manifest that is written again differs from the lost one, which makes a new version.
-        self.usable.retain(|manifest| {
-            let object = manifest.object.as_ref();
-            object.is_none_or(|(name, bytes)| sizes.get(name) == Some(bytes))
-        });
+        self.usable.retain(|manifest| manifest.is_among(&sizes));
         self.objects.retain(|name, _| sizes.contains_key(name));
         for name in sizes.into_keys() {
             self.objects.entry(name).or_default();
@@ -207,25 +266,12 @@ impl Publisher {
         Ok(())
     }
 
-    /// `None` also for a version that was copied from another bucket, and so names the files there.
     async fn read_version(&mut self, store: &TableStore) -> Result<Option<Version>, TableError> {
         let Some(table) = load_table(store, self.topic).await? else {
             return Ok(None);
         };
         self.last_number = self.last_number.max(table.version);
-        let folder = store.own()?.url_of(&key_of(self.topic, HINT));
-        let folder = folder.trim_end_matches(HINT);
-        let url = table.manifest_list_url();
-        let Some(name) = url.and_then(|url| url.strip_prefix(folder)) else {
-            return Ok(None);
-        };
-        let list = store.get(&key_of(self.topic, name)).await?;
-        let manifests = list.and_then(|list| decode_note(&list));
-        Ok(manifests.map(|manifests| Version {
-            number: table.version,
-            list_name: name.to_owned(),
-            manifests,
-        }))
+        store.version_of(self.topic, &table).await
     }
 
     /// A manifest that is written stays usable if another one fails.

@@ -13,6 +13,7 @@ use strandline_types::{
 use uuid::Uuid;
 
 use super::*;
+use crate::collector::delete_all;
 use crate::crc32c;
 use crate::manifest::{ManifestPage, entry_of};
 use crate::meter::Operation;
@@ -135,6 +136,12 @@ impl Table {
         table.unwrap().summary().unwrap()
     }
 
+    async fn condition(&self) -> Option<Condition> {
+        let version = load_table(&self.tables, self.topic).await.unwrap()?;
+        let condition = self.tables.condition(&self.image, self.topic, &version);
+        Some(condition.await.unwrap())
+    }
+
     /// The rows, and the missing offsets.
     async fn contents(&mut self) -> (u64, Vec<(Offset, Offset)>) {
         self.update().await;
@@ -202,6 +209,7 @@ async fn every_offset_has_one_row_or_is_named_as_missing() {
             ..TieringState::default()
         },
     });
+    assert_eq!(table.condition().await, Some(Condition::Outdated));
     let missing = vec![(3, 10), (20, 35), (35, 40), (40, 50), (50, 60)];
     assert_eq!(table.contents().await, (20, missing));
 }
@@ -213,7 +221,7 @@ async fn a_file_without_its_side_object_is_missing_until_the_repair() {
     let key = table.add(10, 10, 20).await.key(ObjectKind::Side);
     let side = table.tables.get(&key).await.unwrap().unwrap();
     let path = table.store.keys.object(&key);
-    table.store.uploads.delete(&path).await.unwrap();
+    delete_all(&table.store, vec![path]).await.unwrap();
     assert_eq!(table.contents().await, (10, vec![(10, 20)]));
     table.put(&key, side).await;
     assert_eq!(table.contents().await, (20, vec![]));
@@ -230,14 +238,16 @@ async fn each_lost_or_damaged_metadata_object_is_written_again() {
         assert_eq!(objects.len(), 5);
         let (uploads, path) = (&table.store.uploads, &objects[position]);
         if is_lost {
-            uploads.delete(path).await.unwrap();
+            delete_all(&table.store, vec![path.clone()]).await.unwrap();
         } else {
             uploads.put(path, "x".into()).await.unwrap();
         }
+        assert_ne!(table.condition().await, Some(Condition::Current), "{path}");
         for _ in 0..12 {
             table.update().await;
         }
         assert_eq!(table.contents().await, (20, vec![]), "{path}");
+        assert_eq!(table.condition().await, Some(Condition::Current));
         let expired = table.publisher.expired(Duration::ZERO);
         table
             .publisher

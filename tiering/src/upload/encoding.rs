@@ -2,7 +2,7 @@
 //!
 //! The uploads of a broker share a few encoders, and take turns with each block. So a large segment
 //! delays a small one by no more than a block for each of its own. An upload holds no encoder while it
-//! waits for a disk, the store or the schema registry.
+//! waits for a disk or the store. It waits for the schema registry with one only for a very large block.
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +19,19 @@ use tokio::time::Instant;
 const PART_BYTES: usize = 16 << 20;
 /// Blocks are compressed with less effort once they have queued for the encoders during this time.
 const LAG_AFTER: Duration = Duration::from_secs(60);
+
+/// A larger block exists only during a turn, so the encoders limit the memory of such blocks.
+const MAX_WAITING_BLOCK_BYTES: usize = 2 << 20;
+
+/// The next step of an upload that has no whole part yet.
+#[derive(Default)]
+pub(super) enum Step {
+    #[default]
+    Advance,
+    Read,
+    /// Without a turn. The block is then encoded.
+    LookUpSchemas(GatheredBlock),
+}
 
 /// Decodes values for `value_json`.
 #[doc(hidden)]
@@ -130,6 +143,32 @@ impl Encoding {
         part.into()
     }
 
+    /// Decompresses and encodes the next block. `earlier_bytes` is the length of the parts that were
+    /// taken, once the whole segment is read. Blocks.
+    pub(super) fn advance(
+        &mut self,
+        turn: EncoderTurn,
+        earlier_bytes: Option<u64>,
+    ) -> io::Result<Step> {
+        let block = self.writer.next_block().map_err(io::Error::other)?;
+        // The check of the batches reports a segment that ends within one.
+        let block = block.or_else(|| earlier_bytes.and_then(|_| self.writer.last_block()));
+        match (block, earlier_bytes) {
+            (Some(block), _)
+                if self.values.is_some() && block.bytes() <= MAX_WAITING_BLOCK_BYTES =>
+            {
+                return Ok(Step::LookUpSchemas(block));
+            }
+            (Some(block), _) => {
+                self.prepare(&block)?;
+                self.encode(&block, &turn)?;
+            }
+            (None, Some(earlier_bytes)) => self.finish(earlier_bytes),
+            (None, None) => return Ok(Step::Read),
+        }
+        Ok(Step::Advance)
+    }
+
     /// Blocks.
     pub(super) fn prepare(&mut self, block: &GatheredBlock) -> io::Result<()> {
         let values = self.values.as_mut();
@@ -137,7 +176,7 @@ impl Encoding {
     }
 
     /// Blocks.
-    pub(super) fn encode(&mut self, block: &GatheredBlock, turn: EncoderTurn) -> io::Result<()> {
+    pub(super) fn encode(&mut self, block: &GatheredBlock, turn: &EncoderTurn) -> io::Result<()> {
         let values = self.values.as_deref_mut();
         let renderer = values.map(|values| values as &mut dyn JsonRenderer);
         let bytes = self.writer.encode(block, turn.effort, renderer);
@@ -146,7 +185,7 @@ impl Encoding {
     }
 
     /// Ends the file, which then has `earlier_bytes` before the output.
-    pub(super) fn finish(&mut self, earlier_bytes: u64) {
+    fn finish(&mut self, earlier_bytes: u64) {
         let (end, summary) = self.writer.finish();
         self.output.extend(end);
         let stats = &self.encoders.stats;

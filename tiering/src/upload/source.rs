@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use memmap2::MmapMut;
-use strandline_table::{FileSummary, GatheredBlock, LogDecoder};
+use strandline_table::{FileSummary, LogDecoder};
 use strandline_types::Offset;
 
-use super::encoding::Encoding;
+use super::encoding::{EncoderTurn, Encoding, Step};
 use super::{PART_BYTES, SegmentCheck, UploadError, Walked};
 use crate::chunk_checksums::ChunkChecksums;
 use crate::side::time_index_of;
@@ -121,14 +121,26 @@ impl LogSource {
             && !encoding.has_part()
         {
             let encoders = encoding.encoders.clone();
-            let block;
-            (self, block) = self.blocking(Self::gather_block).await?;
-            if let Some(block) = block {
+            let mut step = Step::Read;
+            if self.position > 0 || self.length == 0 {
                 let turn = encoders.turn().await;
-                let encode = move |source: &mut Self| {
-                    source.with_encoding(|encoding| encoding.encode(&block, turn))
-                };
-                (self, ()) = self.blocking(encode).await?;
+                (self, step) = self.blocking(|source| source.advance(turn)).await?;
+            }
+            match step {
+                Step::Advance => {}
+                Step::Read => (self, _) = self.blocking(|source| source.read(PIECE_BYTES)).await?,
+                Step::LookUpSchemas(mut block) => {
+                    let prepare = |source: &mut Self| {
+                        source.with_encoding(|encoding| encoding.prepare(&block))?;
+                        Ok(block)
+                    };
+                    (self, block) = self.blocking(prepare).await?;
+                    let turn = encoders.turn().await;
+                    let encode = move |source: &mut Self| {
+                        source.with_encoding(|encoding| encoding.encode(&block, &turn))
+                    };
+                    (self, ()) = self.blocking(encode).await?;
+                }
             }
         }
         Ok(self)
@@ -192,29 +204,9 @@ impl LogSource {
         self.length.saturating_sub(self.position)
     }
 
-    /// The next block, with the schemas that it needs. Ends the file if there is none.
-    fn gather_block(&mut self) -> Result<Option<GatheredBlock>, UploadError> {
-        loop {
-            let is_read = self.unread_bytes() == 0;
-            let earlier_bytes = self.object_bytes;
-            let block = self.with_encoding(|encoding| {
-                let mut block = encoding.writer.next_block().map_err(io::Error::other)?;
-                if is_read && block.is_none() {
-                    // The check of the batches reports a segment that ends within one.
-                    block = encoding.writer.last_block();
-                }
-                match &block {
-                    Some(block) => encoding.prepare(block)?,
-                    None if is_read => encoding.finish(earlier_bytes),
-                    None => {}
-                }
-                Ok(block)
-            })?;
-            if is_read || block.is_some() {
-                return Ok(block);
-            }
-            self.read(PIECE_BYTES)?;
-        }
+    fn advance(&mut self, turn: EncoderTurn) -> Result<Step, UploadError> {
+        let earlier_bytes = Some(self.object_bytes).filter(|_| self.unread_bytes() == 0);
+        self.with_encoding(|encoding| encoding.advance(turn, earlier_bytes))
     }
 
     fn with_encoding<T: Default>(

@@ -3,6 +3,7 @@
 //! The small work comes first: files that were cut are rewritten, and small ones are merged. A
 //! conversion goes from the newest segment back. `conversion_turns` decides when a partition works.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,7 +55,9 @@ impl Progress {
     /// The reason why some segment is left as it is.
     pub(super) fn check_none_skipped(&self) -> Result<(), RemoteLogError> {
         let first = self.skipped.values().next();
-        first.map_or(Ok(()), |one| Err(RemoteLogError::Bundle(one.error.clone())))
+        first.map_or(Ok(()), |one| {
+            Err(RemoteLogError::Skipped(one.error.clone()))
+        })
     }
 
     fn skips(&self, segment: &RemoteLogSegmentMetadata) -> bool {
@@ -95,7 +98,10 @@ impl Rewriter<'_> {
             };
         }
         let log = self.log();
-        let is_there = |id: &RemoteLogSegmentId| log.find(*id).is_some_and(|e| e.is_readable());
+        let is_there = |id: &RemoteLogSegmentId| {
+            log.find(*id)
+                .is_some_and(RemoteLogSegmentMetadata::is_readable)
+        };
         progress.converted_pages.retain(is_there);
         self.end_skips(progress).await?;
         if !settings.0.is_parquet() {
@@ -129,7 +135,10 @@ impl Rewriter<'_> {
         let has_pages = log.readable().any(|entry| entry.page().is_some());
         let skipped = &mut progress.skipped;
         skipped.retain(|id, one| {
-            let is_there = has_pages || log.find(*id).is_some_and(|entry| entry.is_readable());
+            let is_there = has_pages
+                || log
+                    .find(*id)
+                    .is_some_and(RemoteLogSegmentMetadata::is_readable);
             is_there && one.end_offset > log_start
         });
         if skipped.values().any(|one| one.since.elapsed() >= SKIP_TIME) {
@@ -300,13 +309,13 @@ impl Rewriter<'_> {
         let mut sum = 0_u64;
         for entry in log.readable().filter(|one| one.id.format().is_parquet()) {
             let key = (entry.id, entry.base_offset);
-            if !progress.growth.contains_key(&key) {
+            if let Entry::Vacant(unknown) = progress.growth.entry(key) {
                 let segments = self.manager.tier.segments_of(entry).await?;
                 let sizes = self.sizes_as_segments(&segments).await?;
                 let pairs = segments.iter().zip(sizes);
                 let growth =
                     pairs.map(|(segment, bytes)| bytes.saturating_sub(segment.log_bytes()));
-                progress.growth.insert(key, growth.sum());
+                unknown.insert(growth.sum());
                 if !has_time() {
                     return Ok(None);
                 }

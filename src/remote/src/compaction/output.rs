@@ -92,7 +92,7 @@ impl Rewriter<'_> {
             Rewrite::Merge => (ScratchUse::Merge, manager.bundles.full_bytes, None),
             Rewrite::Conversion(_) => (ScratchUse::Conversion, PART_BYTES as u64, None),
         };
-        let format = self.format_of_output(inputs, rewrite);
+        let format = Self::format_of_output(inputs, rewrite);
         // Deleted batches would stay in a Parquet file without rows, and hardly compressed.
         let log_start = self.log().tiering().unwrap_or_default().log_start_offset;
         let has_records = inputs.iter().any(|input| input.end_offset > log_start);
@@ -129,11 +129,7 @@ impl Rewriter<'_> {
     }
 
     /// Only a conversion changes the format, because only a conversion checks `retention.bytes`.
-    fn format_of_output(
-        &self,
-        inputs: &[RemoteLogSegmentMetadata],
-        rewrite: Rewrite<'_>,
-    ) -> RemoteFormat {
+    fn format_of_output(inputs: &[RemoteLogSegmentMetadata], rewrite: Rewrite<'_>) -> RemoteFormat {
         if let Rewrite::Conversion(format) = rewrite {
             return format;
         }

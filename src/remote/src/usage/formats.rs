@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt};
 use strandline_metadata::ClusterImage;
 use strandline_table::{Effort, FileWriter, RowRules};
 use strandline_tiering::cost::{FormatUsage, MeasuredUsage};
-use strandline_types::{Offset, TopicId, TopicIdPartition};
+use strandline_types::{Offset, RemoteLogSegmentMetadata, TopicId, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{Recovery, RecoveryError, Tier};
@@ -18,7 +18,6 @@ const SAMPLES_AT_ONCE: usize = 4;
 const SAMPLE_BYTES: usize = 1 << 20;
 /// A sample continues in the next segments, because a conversion merges small ones.
 const READS_OF_A_SAMPLE: usize = 16;
-const TABLES_TIMEOUT: Duration = Duration::from_secs(5);
 const SAMPLES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Adds the topics that have a table.
@@ -26,8 +25,7 @@ pub(super) async fn add_tables(tier: &Tier, image: &ClusterImage, measured: &mut
     if image.table_topics().next().is_none() {
         return;
     }
-    let reading = tokio::time::timeout(TABLES_TIMEOUT, tier.table_statuses(image, |_| true));
-    let statuses = reading.await.unwrap_or_default();
+    let statuses = tier.table_statuses(image, |_| true).await;
     for topic in image.table_topics() {
         let status = statuses.iter().find(|status| *status.topic == *topic.name);
         let table = status.and_then(|status| status.table.as_ref());
@@ -97,7 +95,7 @@ fn sampled_offsets(image: &ClusterImage, topic: TopicId) -> Vec<(TopicIdPartitio
             .remote_states_of(topic)
             .flat_map(|(_, log)| log.readable())
     };
-    let all_bytes: u64 = entries().map(|entry| entry.log_bytes()).sum();
+    let all_bytes: u64 = entries().map(RemoteLogSegmentMetadata::log_bytes).sum();
     let distance = (all_bytes / SAMPLES).max(SAMPLE_BYTES as u64);
     let mut offsets = Vec::new();
     let mut ahead = 0;

@@ -142,7 +142,9 @@ fn header_of(block: &GatheredBlock, plain: &[u8]) -> BlockHeader {
     let newest = headers().map(strandline_wire::batch::BatchHeader::newest_timestamp);
     BlockHeader {
         base_offset: headers().next().map_or(0, |first| first.base_offset),
-        last_offset: headers().next_back().map_or(0, |last| last.last_offset()),
+        last_offset: headers()
+            .next_back()
+            .map_or(0, strandline_wire::batch::BatchHeader::last_offset),
         max_timestamp_ms: newest.max().unwrap_or(-1),
         plain_bytes: plain.len() as u32,
         plain_crc: crc32c(plain),

@@ -48,6 +48,15 @@ impl GatheredBlock {
         !self.is_empty() && self.expanded_bytes + header.size() > BLOCK_BYTES
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.expanded_bytes >= BLOCK_BYTES
+    }
+
+    /// The size of the batches, with those that have rows decompressed.
+    pub fn bytes(&self) -> usize {
+        self.expanded_bytes
+    }
+
     pub(crate) fn original_bytes(&self) -> usize {
         self.originals.len()
     }

@@ -310,3 +310,16 @@ fn a_file_that_is_cut_or_continued_is_an_error_and_a_plain_segment_passes() {
     assert!(decode(&[&file[..], b"x"].concat()).is_err());
     assert_eq!(decode(&segment).unwrap(), (segment, None));
 }
+
+#[test]
+fn a_large_batch_leaves_the_writer_at_once() {
+    let value = vec![b'a'; 4 << 20];
+    let mut writer = FileWriter::new(RowRules::default());
+    writer.push(&batch(
+        Compression::Zstd,
+        0,
+        &[record(0, None, Some(&value))],
+    ));
+    assert!(writer.next_block().unwrap().unwrap().bytes() > value.len());
+    assert!(writer.last_block().is_none());
+}

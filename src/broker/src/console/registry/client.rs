@@ -42,6 +42,8 @@ pub(super) enum LookupError {
     /// No other schema would be served either.
     Unavailable(String),
     Missing,
+    /// Concerns one request, and may pass.
+    Rejected(String),
     Unusable(String),
 }
 
@@ -274,12 +276,12 @@ fn body_of(status: StatusCode, body: Vec<u8>) -> Result<Vec<u8>, LookupError> {
             "the response is no schema; check {URL}"
         ))),
         StatusCode::NOT_FOUND if is_missing_in_registry(&body) => Err(LookupError::Missing),
-        StatusCode::FORBIDDEN
-        | StatusCode::INTERNAL_SERVER_ERROR
-        | StatusCode::BAD_REQUEST
-        | StatusCode::UNPROCESSABLE_ENTITY => Err(LookupError::Unusable(format!(
-            "the registry responds with {status}"
-        ))),
+        StatusCode::FORBIDDEN | StatusCode::INTERNAL_SERVER_ERROR => Err(LookupError::Rejected(
+            format!("the registry responds with {status}"),
+        )),
+        StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Err(LookupError::Unusable(
+            format!("the registry responds with {status}"),
+        )),
         StatusCode::UNAUTHORIZED => Err(LookupError::Unavailable(format!(
             "{status}; check {USER_INFO}"
         ))),

@@ -38,7 +38,8 @@ type Key = (String, SchemaId);
 pub(crate) struct SchemaCache {
     schemas: Cache<Key, Arc<Schema>>,
     /// Under `None` is the reason why the whole registry is unavailable.
-    failures: Cache<Option<Key>, DecodeError>,
+    /// Each with whether only a new schema would end it.
+    failures: Cache<Option<Key>, (DecodeError, bool)>,
 }
 
 impl Default for SchemaCache {
@@ -110,17 +111,27 @@ impl Schemas {
         self.cache.failures.contains_key(&None)
     }
 
+    /// Whether a lookup that has just failed may succeed later, without a new schema.
+    pub fn may_recover(&self, id: SchemaId, subject: &str) -> bool {
+        let failure = self.failure(self.key(id, subject));
+        failure.is_none_or(|(_, is_lasting)| !is_lasting)
+    }
+
+    fn failure(&self, key: Key) -> Option<(DecodeError, bool)> {
+        let failures = &self.cache.failures;
+        failures.get(&Some(key)).or_else(|| failures.get(&None))
+    }
+
     /// Asks the registry, unless that has just failed. Blocks.
     pub fn look_up(&self, id: SchemaId, subject: &str) -> Result<Arc<Schema>, DecodeError> {
         let SchemaCache { schemas, failures } = &self.cache;
         let key = self.key(id, subject);
-        if let Some(failure) = failures
-            .get(&Some(key.clone()))
-            .or_else(|| failures.get(&None))
-        {
+        if let Some((failure, _)) = self.failure(key.clone()) {
             return Err(failure);
         }
-        let (key, reason) = match self.load(id, subject.to_owned()) {
+        let loaded = self.load(id, subject.to_owned());
+        let is_lasting = matches!(loaded, Err(LookupError::Missing | LookupError::Unusable(_)));
+        let (key, reason) = match loaded {
             Ok(schema) => {
                 let schema = Arc::new(schema);
                 schemas.insert(key, schema.clone());
@@ -134,10 +145,12 @@ impl Schemas {
                 Some(key),
                 format!("schema {id}: the registry does not have it"),
             ),
-            Err(LookupError::Unusable(reason)) => (Some(key), format!("schema {id}: {reason}")),
+            Err(LookupError::Rejected(reason) | LookupError::Unusable(reason)) => {
+                (Some(key), format!("schema {id}: {reason}"))
+            }
         };
         let failure = DecodeError::new(reason);
-        failures.insert(key, failure.clone());
+        failures.insert(key, (failure.clone(), is_lasting));
         Err(failure)
     }
 

@@ -70,7 +70,7 @@ impl From<LookupError> for ConsoleError {
             LookupError::Missing => {
                 Self::NotFound("the schema registry has no such subject or version".into())
             }
-            LookupError::Unusable(reason) => Self::Invalid(reason),
+            LookupError::Rejected(reason) | LookupError::Unusable(reason) => Self::Invalid(reason),
         }
     }
 }
@@ -267,7 +267,7 @@ impl UserClient {
             .complete(|| Lookup::by_version(&choice.subject, &version))
             .await
         {
-            Err(LookupError::Unusable(reason)) => {
+            Err(LookupError::Rejected(reason) | LookupError::Unusable(reason)) => {
                 return Err(ConsoleError::Invalid(format!("{name}: {reason}")));
             }
             lookup => lookup?,

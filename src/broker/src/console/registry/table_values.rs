@@ -101,7 +101,7 @@ impl SegmentValues {
             Ok(schema) => self.schema_bytes += weight(schema),
             Err(reason) => {
                 let registry = self.registry.as_ref();
-                let is_down = registry.is_none_or(Schemas::is_registry_unavailable);
+                let is_down = registry.is_none_or(|one| one.may_recover(id, &subject));
                 let is_patient = self.conduct == RegistryOutage::Wait;
                 if is_down && (self.outage.is_young(Instant::now()) || is_patient) {
                     return Err(io::Error::other(format!(

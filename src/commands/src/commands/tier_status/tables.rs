@@ -2,6 +2,7 @@
 
 use indicatif::HumanBytes;
 use strandline_broker::operations::TableStatus;
+use strandline_types::validate_topic_name;
 
 use super::screen::{counted, some_of};
 use super::{duration, now_ms};
@@ -16,7 +17,12 @@ pub(super) async fn read(
     warnings: &mut Vec<String>,
 ) -> Vec<TableStatus> {
     let address = pages.live_address().await;
-    let tables = match pages.get(address, ROUTE).await {
+    // A topic's name needs no escaping, and any other text names no table.
+    let is_name = |name: &&str| validate_topic_name(name).is_ok();
+    let path = topic
+        .filter(is_name)
+        .map_or(ROUTE.to_owned(), |name| format!("{ROUTE}?topic={name}"));
+    let tables = match pages.get(address, &path).await {
         Ok((404, _)) => Ok(Vec::new()),
         response => response
             .and_then(|response| body_of_success(address, ROUTE, response))
@@ -50,9 +56,21 @@ fn warning(status: &TableStatus) -> Option<String> {
         count => format!(" (and {})", counted(count, "other range")),
     };
     Some(format!(
-        "the table of {topic} lacks the offsets {}..{} of partition {}, because {}{more}",
-        first.start_offset, first.end_offset, first.partition, first.reason
+        "the table of {topic} lacks the offsets {}..{} of partition {}, because {}{more}{}",
+        first.start_offset,
+        first.end_offset,
+        first.partition,
+        first.reason,
+        pause(status)
     ))
+}
+
+fn pause(status: &TableStatus) -> &'static str {
+    if status.is_paused {
+        "; remote.log.copy.disable=true pauses all rewrites"
+    } else {
+        ""
+    }
 }
 
 fn ratio(segment_bytes: u64, file_bytes: u64) -> String {
@@ -78,23 +96,33 @@ pub(super) fn details(tables: &[TableStatus], now_ms: i64) -> Vec<String> {
                 format!("; ends at {ends}")
             };
             lines.push(format!(
-                "table {topic}: {} in {}, {}{}{ends}; written {} ago",
+                "table {topic}: {} in {}, {}{}{ends}; written {} ago{}",
                 counted(table.rows as usize, "row"),
                 counted(table.files as usize, "file"),
                 HumanBytes(table.file_bytes),
                 ratio(table.segment_bytes, table.file_bytes),
                 duration(now_ms.saturating_sub(table.updated_ms).max(0)),
+                if status.is_outdated {
+                    ", and lacks later changes"
+                } else {
+                    ""
+                },
             ));
         }
         if let left @ 1.. = status.unconverted_segments {
-            let format = if status.has_table {
-                "parquet"
-            } else {
-                "segment"
+            let goal = match &status.table {
+                _ if !status.has_table => "to segment",
+                Some(table)
+                    if table.plain_segments == 0 && status.parquet_segments == status.segments =>
+                {
+                    "for strandline.table.json"
+                }
+                _ => "to parquet",
             };
             let segments = counted(status.segments as usize, "segment");
             lines.push(format!(
-                "conversion of {topic} to {format}: {left} of {segments} left"
+                "conversion of {topic} {goal}: {left} of {segments} left{}",
+                pause(status)
             ));
         }
     }
@@ -115,6 +143,10 @@ pub(super) fn totals(tables: &[TableStatus]) -> Vec<String> {
             counted(count, "table"),
             ratio(segment_bytes, file_bytes)
         ));
+    }
+    let outdated = tables.iter().filter(|status| status.is_outdated).count();
+    if let Some(line) = lines.last_mut().filter(|_| outdated > 0) {
+        line.push_str(&format!("; {outdated} without the latest changes"));
     }
     let converting = || {
         tables
