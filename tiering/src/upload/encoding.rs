@@ -2,7 +2,7 @@
 //!
 //! The uploads of a broker share a few encoders, and take turns with each block. So a large segment
 //! delays a small one by no more than a block for each of its own. An upload holds no encoder while it
-//! waits for a disk or the store. It waits for the schema registry with one only for a very large block.
+//! waits for a disk or the store. Only a very large block keeps its encoder during a schema lookup.
 
 use std::io;
 use std::sync::Arc;

@@ -133,7 +133,7 @@ fn a_parquet_file_is_dumped_as_its_batches_and_corruption_is_reported() {
         scratch.run("kafka-dump-log --print-data-log --files 0.log", b"")
     };
     let dumped = dump(whole).ok();
-    for text in ["endTxnMarker: ABORT", "offset: 11 ", "key: gone"] {
+    for text in ["isControl: true", "offset: 11 ", "key: gone"] {
         assert!(dumped.contains(text), "{text}: {dumped}");
     }
     let corrupt = [&whole[..100], &[!whole[100]], &whole[101..]].concat();

@@ -27,6 +27,8 @@ use crate::store::timeouts::{COMPLETION, SILENCE, transfer_time};
 
 /// The rest of an error's body is not read.
 const MAX_ERROR_BYTES: usize = 64 << 10;
+/// A sleep ends at the next tick of the timer, and an attempt must not begin at the deadline.
+const TIMER_TICK: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(in crate::store) struct Retries {
@@ -48,7 +50,8 @@ impl HttpService for Retries {
         let caller = Caller::in_effect();
         let rules = caller.rules();
         let target = Target::of(&request, caller);
-        let deadline = Instant::now() + rules.deadline + time_of_work(&request);
+        let deadline =
+            Instant::now() + rules.deadline.saturating_sub(TIMER_TICK) + time_of_work(&request);
         let mut own_failure = None;
         let mut throttling = None;
         let mut pauses = 0;
