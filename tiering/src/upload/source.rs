@@ -205,7 +205,7 @@ impl LogSource {
     }
 
     fn advance(&mut self, turn: EncoderTurn) -> Result<Step, UploadError> {
-        let earlier_bytes = Some(self.object_bytes).filter(|_| self.unread_bytes() == 0);
+        let earlier_bytes = (self.unread_bytes() == 0).then_some(self.object_bytes);
         self.with_encoding(|encoding| encoding.advance(turn, earlier_bytes))
     }
 
