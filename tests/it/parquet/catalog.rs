@@ -99,29 +99,40 @@ async fn values_with_a_schema_have_json_also_in_earlier_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_waits_for_a_registry_that_responds_with_an_error() {
+async fn uploads_and_conversions_wait_for_a_registry_that_responds_with_an_error() {
     use axum::http::StatusCode;
-    for status in [StatusCode::FORBIDDEN, StatusCode::INTERNAL_SERVER_ERROR] {
+    for (status, is_conversion) in [
+        (StatusCode::FORBIDDEN, false),
+        (StatusCode::INTERNAL_SERVER_ERROR, false),
+        (StatusCode::INTERNAL_SERVER_ERROR, true),
+    ] {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let registry = axum::serve(listener, axum::Router::new().fallback(async move || status));
         let waiting = async {
             let mut broker = start(&[("strandline.console.schema.registry.url", &url)]).await;
-            filled(&broker, "t", &[&PROMPT[..], &[PARQUET, JSON]].concat(), 0).await;
+            let format = if is_conversion {
+                &[][..]
+            } else {
+                &[PARQUET, JSON]
+            };
+            filled(&broker, "t", &[&PROMPT, format].concat(), 0).await;
             let mut client = broker.client().await;
             let records = [framed(1, &[14])];
             client
                 .produce("t", 0, Compression::None, &records)
                 .await
                 .unwrap();
+            if is_conversion {
+                wait_for_offset(&broker, "t", EARLIEST_LOCAL, 1).await;
+                set(&broker, TOPIC_RESOURCE, "t", &[PARQUET, JSON]).await;
+            }
             eventually("the status has the reason", || async {
-                broker
-                    .http_get("/tier/status")
-                    .await
-                    .find("value_json waits")
+                let status = broker.http_get("/tier/status").await;
+                status.find("value_json waits")
             })
             .await;
-            assert_eq!(offset_of(&broker, "t", LATEST_TIERED).await, -1);
+            assert_eq!(formats(&broker), (0, usize::from(is_conversion)));
             broker.stop().await;
         };
         tokio::select! {

@@ -85,6 +85,25 @@ async fn a_clone_has_a_table_of_its_own_and_outlives_the_conversion_of_its_sourc
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_whose_format_has_lost_its_effect_is_cloned_and_undeleted() {
+    let mut broker = start(&[ON_REQUEST]).await;
+    let values = filled(&broker, "t", &[TIERED[0], PARQUET], 10).await;
+    let untiered = [
+        ("remote.storage.enable", "false"),
+        ("remote.log.delete.on.disable", "true"),
+    ];
+    set(&broker, TOPIC_RESOURCE, "t", &untiered).await;
+    take_point(&broker.http_address()).await;
+    post(&broker, "/tier/clone?topic=t&to=clone").await;
+    delete_topic(&broker.address(), "t").await;
+    post(&broker, "/tier/undelete?topic=t").await;
+    for topic in ["t", "clone"] {
+        assert!(read_all(&mut broker.client().await, topic, 0).await == values);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_and_a_salvage_bring_back_the_records_and_the_table() {
     for is_salvage in [false, true] {
         let mut broker = start(&[ON_REQUEST]).await;

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use strandline_types::{LeaderEpoch, RemoteLogSegmentMetadata, TopicIdPartition};
 
 use super::restore::check_placed;
-use super::topics::{NewTopic, create_topic};
+use super::topics::{NewTopic, create_topic_after};
 use super::{ControllerContext, Refusal};
 use crate::recovery::{PartitionOrigin, PointEntry, RecoveryRecord};
 use crate::{ClusterImage, MetadataRecord, TieringState};
@@ -51,7 +51,7 @@ pub(super) fn create_clone(
         )));
     }
     check_placed(image)?;
-    let mut records = create_topic(image, context, &new.topic)?;
+    let mut records = create_topic_after(image, context, &new.topic, Some(&new.topic.configs))?;
     // The defaults for new topics do not apply.
     records.retain(|record| !matches!(record, MetadataRecord::Config { key, .. } if !new.topic.configs.contains_key(key)));
     for record in &mut records {

@@ -46,6 +46,17 @@ pub(super) fn create_topic(
     context: &ControllerContext,
     new: &NewTopic,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
+    create_topic_after(image, context, new, None)
+}
+
+/// Creates a topic that inherits the settings `before`. Like a topic that keeps them, it may have
+/// settings that are refused when they are new.
+pub(super) fn create_topic_after(
+    image: &ClusterImage,
+    context: &ControllerContext,
+    new: &NewTopic,
+    before: Option<&BTreeMap<String, String>>,
+) -> Result<Vec<MetadataRecord>, Refusal> {
     validate_topic_name(&new.name).map_err(|e| Refusal::InvalidTopic(e.to_string()))?;
     if image.topic(&new.name).is_some() {
         return Err(Refusal::TopicExists(new.name.clone()));
@@ -57,7 +68,7 @@ pub(super) fn create_topic(
         )));
     }
     let configs = with_default_tier(&new.configs, context);
-    validate_topic_configs(&configs, None, &context.broker, context.remote_enabled)
+    validate_topic_configs(&configs, before, &context.broker, context.remote_enabled)
         .map_err(Refusal::InvalidConfig)?;
     let assignments = assign(image, context, new)?;
     let mut records = vec![MetadataRecord::Topic {

@@ -170,7 +170,8 @@ fn kind_of(header: &BatchHeader, batch: &[u8], rebuilt: &mut Vec<u8>) -> Result<
         });
         let has_text_keys = record.headers().all(|(key, _)| str::from_utf8(key).is_ok());
         rest = rest.and_then(|rest| rest.strip_prefix(rebuilt.as_slice()));
-        rest = rest.filter(|_| has_text_keys);
+        // A record before its batch's base offset may be before the first row too.
+        rest = rest.filter(|_| has_text_keys && record.offset >= header.base_offset);
     }
     Ok(match rest {
         Some([]) if needs_timestamps => Kind::RowsWithOwnTimestamps,

@@ -215,6 +215,17 @@ fn aborted_records_and_markers_have_no_rows_and_still_return() {
     assert_eq!((facts.null_timestamps, facts.omitted), (1, Vec::new()));
 }
 
+#[test]
+fn a_record_before_the_base_offset_of_its_batch_costs_no_other_record_its_row() {
+    let mut odd = text(2, 1);
+    // The offset delta is -15.
+    patch(&mut odd, BATCH_HEADER_BYTES + 3, &[29]);
+    let segment = [text(0, 2), odd, text(3, 2)].concat();
+    let (file, summary) = encode(&segment, RowRules::default());
+    assert_eq!(decode(&file).unwrap().0, segment);
+    assert_eq!(summary.facts.rows, 4);
+}
+
 /// Level 5 has written the fixture, and every later release must read it.
 #[test]
 fn the_frozen_file_decodes() {
