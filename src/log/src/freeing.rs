@@ -26,7 +26,8 @@ const WAITING: usize = 64;
 static QUEUES: Mutex<BTreeMap<u64, Option<SyncSender<File>>>> = Mutex::new(BTreeMap::new());
 
 /// Closes a file that nobody reads any more, and that was never sent. One that still has a name keeps its bytes.
-pub(crate) fn free(file: File) {
+#[doc(hidden)]
+pub fn free(file: File) {
     let is_large = |m: &std::fs::Metadata| m.is_file() && m.nlink() == 0 && m.len() > STEP_BYTES;
     let Some(metadata) = file.metadata().ok().filter(is_large) else {
         return;

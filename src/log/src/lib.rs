@@ -34,7 +34,8 @@ mod file_systems;
 mod first_segment;
 mod flush;
 mod flushed_pages;
-mod freeing;
+#[doc(hidden)]
+pub mod freeing;
 mod header_walk;
 mod index;
 mod index_builder;

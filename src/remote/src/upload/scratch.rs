@@ -2,6 +2,9 @@
 //!
 //! One task serves the partitions of all directories, so its file I/O runs on a blocking thread, and
 //! the task stops waiting when the directory hangs.
+//!
+//! The kernel's writeback and the journal's `syncfs` write a file's dirty pages in one burst, and a
+//! producer's flush waits behind it. So a large file is flushed in steps, and gives its space back in steps.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -9,15 +12,18 @@ use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use strandline_log::freeing::free;
 use strandline_replica::partition::PartitionManager;
 use strandline_types::sync::Mutex;
 use tokio::runtime::Handle;
 
 /// A caller that waits for file I/O looks at the state of the directory this often.
 const HANG_POLL: Duration = Duration::from_millis(100);
+const FLUSH_STEP_BYTES: u64 = 1 << 20;
 
 /// The paths of all [`OpenFile`]s. A call that returns after a hang must not meet the next file of
 /// the same name.
@@ -50,6 +56,11 @@ impl ScratchUse {
         }
     }
 
+    /// The files of a merge are small, and as a rule are gone before the kernel writes them.
+    fn is_large(self) -> bool {
+        !matches!(self, Self::Merge | Self::MergeInputs)
+    }
+
     /// Removes the files that a crash has left.
     pub fn clean_up(self, partitions: &PartitionManager) {
         for directory in &partitions.log_dirs.dirs {
@@ -65,6 +76,8 @@ impl ScratchUse {
 struct OpenFile {
     path: PathBuf,
     file: File,
+    /// `None` if the file is never flushed.
+    unflushed_bytes: Option<AtomicU64>,
 }
 
 impl OpenFile {
@@ -77,12 +90,28 @@ impl OpenFile {
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(true);
         match options.open(&path) {
-            Ok(file) => Ok(Self { path, file }),
+            Ok(file) => Ok(Self {
+                path,
+                file,
+                unflushed_bytes: purpose.is_large().then(AtomicU64::default),
+            }),
             Err(error) => {
                 OPEN_PATHS.lock().remove(&path);
                 Err(error)
             }
         }
+    }
+
+    fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        let written = (&self.file).write(bytes)?;
+        if let Some(unflushed) = &self.unflushed_bytes
+            && unflushed.fetch_add(written as u64, Ordering::Relaxed) + written as u64
+                >= FLUSH_STEP_BYTES
+        {
+            unflushed.store(0, Ordering::Relaxed);
+            self.file.sync_data()?;
+        }
+        Ok(written)
     }
 }
 
@@ -91,6 +120,11 @@ impl Drop for OpenFile {
         // The next use replaces a file that stays.
         let _ = std::fs::remove_file(&self.path);
         OPEN_PATHS.lock().remove(&self.path);
+        if self.unflushed_bytes.is_some()
+            && let Ok(file) = self.file.try_clone()
+        {
+            free(file);
+        }
     }
 }
 
@@ -179,9 +213,16 @@ impl Scratch {
         &self,
         work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.with_open(move |open| work(&open.file))
+    }
+
+    fn with_open<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&OpenFile) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let open = self.open.clone().filter(|_| !self.directory.is_hung());
         let open = open.ok_or_else(hang_error)?;
-        self.directory.run(move || work(&open.file))
+        self.directory.run(move || work(&open))
     }
 
     /// Writes into space that is reserved already.
@@ -206,7 +247,8 @@ impl Scratch {
 impl Write for Scratch {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve(bytes.len() as u64)?;
-        self.reserved_writer().write(bytes)
+        self.reserved_writer().write_all(bytes)?;
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -229,8 +271,9 @@ pub(crate) struct ReservedWriter<'a>(&'a Scratch);
 
 impl Write for ReservedWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let bytes = bytes.to_vec();
-        self.0.with_file(move |mut file| file.write(&bytes))
+        let step = bytes.chunks(FLUSH_STEP_BYTES as usize).next();
+        let bytes = step.unwrap_or_default().to_vec();
+        self.0.with_open(move |open| open.write(&bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
