@@ -20,22 +20,35 @@ const STEP_BYTES: u64 = 1 << 20;
 const PAUSE: Duration = Duration::from_millis(2);
 /// Files of one device that wait, each with its descriptor. The space of others is free at once.
 const WAITING: usize = 64;
+/// Scratch files may be written faster than they are freed, so few of them wait, in a queue of their own.
+const WAITING_SCRATCH: usize = 1;
 
-/// By device: the queue of the thread that shortens files, or `None` if no thread could be started.
+type Queue = Option<SyncSender<File>>;
+
+/// By device and capacity: the queue of the thread that shortens files, or `None` if no thread could be started.
 /// Each device has its own, so that one that hangs keeps no space of the others.
-static QUEUES: Mutex<BTreeMap<u64, Option<SyncSender<File>>>> = Mutex::new(BTreeMap::new());
+static QUEUES: Mutex<BTreeMap<(u64, usize), Queue>> = Mutex::new(BTreeMap::new());
 
 /// Closes a file that nobody reads any more, and that was never sent. One that still has a name keeps its bytes.
+pub(crate) fn free(file: File) {
+    enqueue(file, WAITING);
+}
+
+/// The same for a file that has never been a part of a log.
 #[doc(hidden)]
-pub fn free(file: File) {
+pub fn free_scratch(file: File) {
+    enqueue(file, WAITING_SCRATCH);
+}
+
+fn enqueue(file: File, capacity: usize) {
     let is_large = |m: &std::fs::Metadata| m.is_file() && m.nlink() == 0 && m.len() > STEP_BYTES;
     let Some(metadata) = file.metadata().ok().filter(is_large) else {
         return;
     };
     let queue = QUEUES
         .lock()
-        .entry(metadata.dev())
-        .or_insert_with(start)
+        .entry((metadata.dev(), capacity))
+        .or_insert_with(|| start(capacity))
         .clone();
     if let Some(queue) = queue {
         // A full queue drops the file.
@@ -43,8 +56,8 @@ pub fn free(file: File) {
     }
 }
 
-fn start() -> Option<SyncSender<File>> {
-    let (queue, files) = sync_channel(WAITING);
+fn start(capacity: usize) -> Queue {
+    let (queue, files) = sync_channel(capacity);
     let thread = std::thread::Builder::new().name("freeing".into());
     #[expect(clippy::disallowed_methods, reason = "an exit frees them too")]
     let started = thread.spawn(move || files.iter().for_each(|file| shorten(&file)));

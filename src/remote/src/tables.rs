@@ -25,7 +25,7 @@ use strandline_types::sync::Mutex;
 use thiserror::Error;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{OwnershipError, Tier, ensure, recheck};
+use crate::{OwnershipError, Tier, recheck};
 
 /// A publisher looks this often whether its interval has become shorter, and retries after this time.
 const TICK: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ pub enum PublishError {
         "the bucket has lost some of its metadata; queries fail until they are written again, within ten intervals"
     )]
     Lost,
-    #[error("the store has not responded within {} s", STATUS_TIMEOUT.as_secs())]
+    #[error("the time for reading all tables, {} s, has passed", STATUS_TIMEOUT.as_secs())]
     TimedOut,
     #[error("the table of {0} is not up to date: {1}")]
     OfTopic(Arc<str>, Arc<Self>),
@@ -226,6 +226,8 @@ pub struct TableStatus {
     pub behind_since_ms: Option<i64>,
     /// The remote segments have changed since the table was written.
     pub is_outdated: bool,
+    /// The time has not sufficed to compare the table with the bucket and with the remote segments.
+    pub is_unchecked: bool,
     /// `remote.log.copy.disable` keeps segments from being converted or rewritten.
     pub is_paused: bool,
 }
@@ -253,38 +255,48 @@ impl Tier {
             .map(|topic| self.table_status(image, topic.id, &topic.name, deadline))
             .collect();
         let reads = futures::stream::iter(reads).buffer_unordered(STATUSES_AT_ONCE);
-        let mut statuses: Vec<_> = reads.collect().await;
+        let mut read: Vec<_> = reads.collect().await;
+        // A check lists a table's folder, so no table is checked before all are read.
+        let checks = read.iter_mut().filter_map(|(status, table)| {
+            Some(self.check_table(image, table.take()?, status, deadline))
+        });
+        let checks = futures::stream::iter(Vec::from_iter(checks));
+        checks.buffer_unordered(STATUSES_AT_ONCE).count().await;
+        let mut statuses = Vec::from_iter(read.into_iter().map(|(status, _)| status));
         statuses.retain(|status| status.has_table || status.parquet_segments > 0);
         statuses.sort_by(|a, b| a.topic.cmp(&b.topic));
         statuses
     }
 
-    /// Sets the fields that come from the bucket.
-    async fn read_table(
+    async fn check_table(
         &self,
         image: &ClusterImage,
-        id: TopicId,
+        (id, table): (TopicId, PublishedTable),
         status: &mut TableStatus,
-    ) -> Result<(), PublishError> {
-        let Some(table) = self.table(id).await? else {
-            return Ok(());
+        deadline: tokio::time::Instant,
+    ) {
+        let check = tokio::time::timeout_at(deadline, self.tables.condition(image, id, &table));
+        let error = match check.await {
+            Ok(Ok(Condition::Incomplete)) => PublishError::Lost,
+            Ok(Err(error)) => error.into(),
+            checked => {
+                status.is_outdated = matches!(checked, Ok(Ok(Condition::Outdated)));
+                status.is_unchecked = checked.is_err();
+                return;
+            }
         };
-        let location = table.metadata.get("location").and_then(|url| url.as_str());
-        status.location = location.map(str::to_owned);
-        let condition = self.tables.condition(image, id, &table).await?;
-        ensure(condition != Condition::Incomplete, PublishError::Lost)?;
-        status.is_outdated = condition == Condition::Outdated;
-        status.table = table.summary();
-        Ok(())
+        status.error = Some(error.to_string());
+        (status.table, status.behind_since_ms) = (None, None);
     }
 
+    /// Also returns the table, which is not checked yet.
     async fn table_status(
         &self,
         image: &ClusterImage,
         id: TopicId,
         name: &str,
         deadline: tokio::time::Instant,
-    ) -> TableStatus {
+    ) -> (TableStatus, Option<(TopicId, PublishedTable)>) {
         let is_copy_disabled = image.topic_configs(name).get("remote.log.copy.disable");
         let mut status = TableStatus {
             topic: name.to_owned(),
@@ -306,10 +318,18 @@ impl Tier {
             status.parquet_segments += count * u64::from(format.is_parquet());
             status.unconverted_segments += count * u64::from(format != wanted);
         }
+        let mut published = None;
         if status.has_table {
-            let read = tokio::time::timeout_at(deadline, self.read_table(image, id, &mut status));
-            let read = read.await.unwrap_or(Err(PublishError::TimedOut));
-            status.error = read.err().map(|error| error.to_string());
+            match tokio::time::timeout_at(deadline, self.table(id)).await {
+                Ok(Ok(table)) => published = table,
+                Ok(Err(error)) => status.error = Some(error.to_string()),
+                Err(_) => status.error = Some(PublishError::TimedOut.to_string()),
+            }
+        }
+        if let Some(table) = &published {
+            let location = table.metadata.get("location").and_then(|url| url.as_str());
+            status.location = location.map(str::to_owned);
+            status.table = table.summary();
         }
         if let Some(table) = &status.table {
             // A page has the format of its first Parquet file, and the table knows its other segments.
@@ -323,6 +343,6 @@ impl Tier {
             let oldest_ms = oldest_ms.map(|ms| ms.max(table.updated_ms));
             status.behind_since_ms = oldest_ms.filter(|ms| *ms < due_ms);
         }
-        status
+        (status, published.map(|table| (id, table)))
     }
 }

@@ -97,3 +97,22 @@ async fn the_status_tells_a_table_that_is_behind_and_a_conversion_that_is_paused
     assert_eq!(tables[1]["unconverted_segments"], 11, "{tables}");
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_has_the_rows_of_a_table_whose_check_takes_too_long() {
+    let s3 = strandline_tests::S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &QUICK_TABLES).await;
+    filled(&broker, "t", &TABLE, 1000).await;
+    let http = broker.http_address();
+    eventually("the table is complete", || complete_table(&http, "t", 990)).await;
+    s3.inject("GET", "list-type", u32::MAX, strandline_tests::Fault::Hang);
+    let (_, tables) = request(&http, "GET /tier/tables", "").await;
+    let status = &tables[0];
+    assert!(
+        status["is_unchecked"] == true && status["error"].is_null(),
+        "{status}"
+    );
+    assert!(status["table"]["rows"].as_u64() >= Some(990), "{status}");
+    s3.heal();
+    broker.stop().await;
+}

@@ -2,7 +2,7 @@
 //!
 //! The uploads of a broker share a few encoders, and take turns with each block. So a large segment
 //! delays a small one by no more than a block for each of its own. An upload holds no encoder while it
-//! waits for a disk or the store. Only a very large block keeps its encoder during a schema lookup.
+//! waits for a disk, the store or the schema registry.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const PART_BYTES: usize = 16 << 20;
 /// Blocks are compressed with less effort once they have queued for the encoders during this time.
 const LAG_AFTER: Duration = Duration::from_secs(60);
 
-/// A larger block exists only during a turn, so the encoders limit the memory of such blocks.
+/// A larger block exists only during a turn or with a [`Place`], which limits the memory of such blocks.
 const MAX_WAITING_BLOCK_BYTES: usize = 2 << 20;
 
 /// The next step of an upload that has no whole part yet.
@@ -30,7 +30,13 @@ pub(super) enum Step {
     Advance,
     Read,
     /// Without a turn. The block is then encoded.
-    LookUpSchemas(GatheredBlock),
+    LookUpSchemas(GatheredBlock, Place),
+}
+
+/// The right to keep a large block between two turns. Only uploads with `value_json` wait for one.
+#[derive(Default)]
+pub(super) struct Place {
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Decodes values for `value_json`.
@@ -55,6 +61,7 @@ pub struct EncodingStats {
 #[derive(Debug)]
 pub struct Encoders {
     permits: Arc<Semaphore>,
+    places: Arc<Semaphore>,
     /// Since when no block has found a free encoder.
     busy_since: Mutex<Option<Instant>>,
     pub stats: EncodingStats,
@@ -71,6 +78,7 @@ impl Encoders {
     pub fn new(count: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(count.max(1))),
+            places: Arc::new(Semaphore::new(count.max(1) + 1)),
             busy_since: Mutex::new(None),
             stats: EncodingStats::default(),
         }
@@ -121,6 +129,20 @@ impl Encoding {
         }
     }
 
+    /// Call this before the turn for [`Self::advance`], so that no encoder waits for a place.
+    pub(super) fn place(&self) -> impl Future<Output = Place> + use<> {
+        let places = self.values.is_some().then(|| self.encoders.places.clone());
+        async move {
+            let Some(places) = places else {
+                return Place::default();
+            };
+            // Nothing closes the semaphore.
+            Place {
+                _permit: places.acquire_owned().await.ok(),
+            }
+        }
+    }
+
     pub(super) fn has_part(&self) -> bool {
         self.summary.is_some() || self.output.len() > PART_BYTES
     }
@@ -147,22 +169,18 @@ impl Encoding {
     /// taken, once the whole segment is read. Blocks.
     pub(super) fn advance(
         &mut self,
-        turn: EncoderTurn,
+        (place, turn): (Place, EncoderTurn),
         earlier_bytes: Option<u64>,
     ) -> io::Result<Step> {
         let block = self.writer.next_block().map_err(io::Error::other)?;
         // The check of the batches reports a segment that ends within one.
         let block = block.or_else(|| earlier_bytes.and_then(|_| self.writer.last_block()));
         match (block, earlier_bytes) {
-            (Some(block), _)
-                if self.values.is_some() && block.bytes() <= MAX_WAITING_BLOCK_BYTES =>
-            {
-                return Ok(Step::LookUpSchemas(block));
+            (Some(block), _) if self.values.is_some() => {
+                let place = (block.bytes() > MAX_WAITING_BLOCK_BYTES).then_some(place);
+                return Ok(Step::LookUpSchemas(block, place.unwrap_or_default()));
             }
-            (Some(block), _) => {
-                self.prepare(&block)?;
-                self.encode(&block, &turn)?;
-            }
+            (Some(block), _) => self.encode(&block, &turn)?,
             (None, Some(earlier_bytes)) => self.finish(earlier_bytes),
             (None, None) => return Ok(Step::Read),
         }
@@ -223,8 +241,53 @@ impl Encoding {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use strandline_wire::batch::{BatchBuilder, RecordToWrite, RecordView};
+    use strandline_wire::compression::Compression;
 
     use super::*;
+
+    struct NoSchemas;
+
+    impl JsonRenderer for NoSchemas {
+        fn render(&mut self, _: &RecordView<'_>) -> Option<String> {
+            None
+        }
+    }
+
+    impl ValueDecoder for NoSchemas {
+        fn prepare(&mut self, _: &GatheredBlock) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn few_large_blocks_wait_for_their_schemas_and_none_holds_an_encoder() {
+        let mut batch = BatchBuilder::new(Compression::Zstd);
+        batch.push(&RecordToWrite {
+            timestamp: 0,
+            key: None,
+            value: Some(vec![0; MAX_WAITING_BLOCK_BYTES].into()),
+            headers: Vec::new(),
+        });
+        let batch = batch.build();
+        let encoders = Arc::new(Encoders::new(1));
+        let encoding = |values| Encoding::new(encoders.clone(), RowRules::default(), values);
+        let mut waiting = Vec::new();
+        for _ in 0..2 {
+            let mut one = encoding(Some(Box::new(NoSchemas)));
+            one.writer.push(&batch);
+            let turn = (one.place().await, encoders.turn().await);
+            let step = one.advance(turn, None).unwrap();
+            assert!(matches!(step, Step::LookUpSchemas(..)));
+            waiting.push(step);
+        }
+        let third = encoding(Some(Box::new(NoSchemas)));
+        assert!(third.place().now_or_never().is_none());
+        assert!(encoding(None).place().now_or_never().is_some());
+        assert!(encoders.turn().now_or_never().is_some());
+        waiting.pop();
+        assert!(third.place().now_or_never().is_some());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn blocks_take_turns_and_get_less_effort_while_they_lag() {

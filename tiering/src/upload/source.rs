@@ -10,7 +10,7 @@ use memmap2::MmapMut;
 use strandline_table::{FileSummary, LogDecoder};
 use strandline_types::Offset;
 
-use super::encoding::{EncoderTurn, Encoding, Step};
+use super::encoding::{EncoderTurn, Encoding, Place, Step};
 use super::{PART_BYTES, SegmentCheck, UploadError, Walked};
 use crate::chunk_checksums::ChunkChecksums;
 use crate::side::time_index_of;
@@ -123,13 +123,14 @@ impl LogSource {
             let encoders = encoding.encoders.clone();
             let mut step = Step::Read;
             if self.position > 0 || self.length == 0 {
-                let turn = encoders.turn().await;
+                let place = encoding.place().await;
+                let turn = (place, encoders.turn().await);
                 (self, step) = self.blocking(|source| source.advance(turn)).await?;
             }
             match step {
                 Step::Advance => {}
                 Step::Read => (self, _) = self.blocking(|source| source.read(PIECE_BYTES)).await?,
-                Step::LookUpSchemas(mut block) => {
+                Step::LookUpSchemas(mut block, _place) => {
                     let prepare = |source: &mut Self| {
                         source.with_encoding(|encoding| encoding.prepare(&block))?;
                         Ok(block)
@@ -204,7 +205,7 @@ impl LogSource {
         self.length.saturating_sub(self.position)
     }
 
-    fn advance(&mut self, turn: EncoderTurn) -> Result<Step, UploadError> {
+    fn advance(&mut self, turn: (Place, EncoderTurn)) -> Result<Step, UploadError> {
         let earlier_bytes = (self.unread_bytes() == 0).then_some(self.object_bytes);
         self.with_encoding(|encoding| encoding.advance(turn, earlier_bytes))
     }

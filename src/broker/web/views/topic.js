@@ -74,6 +74,7 @@ function tablePanel(topic, signal) {
       status
         ? [
             warnings(status.error ? [`The table was not read: ${status.error}`] : []),
+            status.is_unchecked && note("The time has not sufficed to check that the table's metadata is complete."),
             conversion(status),
             status.table ? tableContents(status, status.table) : status.has_table && !status.error && note("The table is not written yet."),
           ]

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use strandline_log::freeing::free;
+use strandline_log::freeing::free_scratch;
 use strandline_replica::partition::PartitionManager;
 use strandline_types::sync::Mutex;
 use tokio::runtime::Handle;
@@ -56,9 +56,9 @@ impl ScratchUse {
         }
     }
 
-    /// The files of a merge are small, and as a rule are gone before the kernel writes them.
-    fn is_large(self) -> bool {
-        !matches!(self, Self::Merge | Self::MergeInputs)
+    /// The files of a merge are small, and repairs are rare.
+    fn is_flushed_in_steps(self) -> bool {
+        matches!(self, Self::Compaction | Self::Conversion)
     }
 
     /// Removes the files that a crash has left.
@@ -93,7 +93,7 @@ impl OpenFile {
             Ok(file) => Ok(Self {
                 path,
                 file,
-                unflushed_bytes: purpose.is_large().then(AtomicU64::default),
+                unflushed_bytes: purpose.is_flushed_in_steps().then(AtomicU64::default),
             }),
             Err(error) => {
                 OPEN_PATHS.lock().remove(&path);
@@ -123,7 +123,7 @@ impl Drop for OpenFile {
         if self.unflushed_bytes.is_some()
             && let Ok(file) = self.file.try_clone()
         {
-            free(file);
+            free_scratch(file);
         }
     }
 }

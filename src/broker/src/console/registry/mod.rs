@@ -117,6 +117,11 @@ impl Schemas {
         failure.is_none_or(|(_, is_lasting)| !is_lasting)
     }
 
+    /// Whether a lookup has just failed for a reason that holds for all ids.
+    pub fn is_unreachable(&self) -> bool {
+        self.cache.failures.get(&None).is_some()
+    }
+
     fn failure(&self, key: Key) -> Option<(DecodeError, bool)> {
         let failures = &self.cache.failures;
         failures.get(&Some(key)).or_else(|| failures.get(&None))

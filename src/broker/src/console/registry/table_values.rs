@@ -24,18 +24,18 @@ const QUIET: Duration = Duration::from_secs(900);
 /// Binary values without a schema can look like any number of ids. The limit holds for each segment.
 const MAX_FAILED_LOOKUPS: usize = 100;
 
-/// The first and the last failure of the registry.
+/// The first and the last failure of the registry, by topic. A registry may reject the subject of one topic alone.
 #[derive(Default)]
-struct Outage(Mutex<Option<(Instant, Instant)>>);
+struct Outage(Mutex<HashMap<String, (Instant, Instant)>>);
 
 impl Outage {
-    /// Notes a failure, and returns whether uploads still wait for the registry.
-    fn is_young(&self, now: Instant) -> bool {
+    /// Notes a failure, and returns whether the topic's uploads still wait for the registry.
+    fn is_young(&self, topic: &str, now: Instant) -> bool {
         let mut failures = self.0.lock();
-        let recent = failures.filter(|(_, last)| now.duration_since(*last) < QUIET);
-        let first = recent.map_or(now, |(first, _)| first);
-        *failures = Some((first, now));
-        now.duration_since(first) < MAX_WAIT
+        failures.retain(|_, (_, last)| now.duration_since(*last) < QUIET);
+        let (first, last) = failures.entry(topic.to_owned()).or_insert((now, now));
+        *last = now;
+        now.duration_since(*first) < MAX_WAIT
     }
 }
 
@@ -103,13 +103,14 @@ impl SegmentValues {
                 let registry = self.registry.as_ref();
                 let is_down = registry.is_none_or(|one| one.may_recover(id, &subject));
                 let is_patient = self.conduct == RegistryOutage::Wait;
-                if is_down && (self.outage.is_young(Instant::now()) || is_patient) {
+                if is_down && (self.outage.is_young(&self.topic, Instant::now()) || is_patient) {
                     return Err(io::Error::other(format!(
                         "value_json waits, because {reason}"
                     )));
                 }
-                // A registry that is down would cost its timeout for each id.
-                self.failed_lookups += if is_down { MAX_FAILED_LOOKUPS } else { 1 };
+                // A registry that does not respond would cost its timeout for each id.
+                let is_silent = registry.is_none_or(Schemas::is_unreachable);
+                self.failed_lookups += if is_silent { MAX_FAILED_LOOKUPS } else { 1 };
                 self.first_reason.get_or_insert_with(|| reason.clone());
             }
         }
@@ -167,9 +168,14 @@ mod tests {
     fn uploads_wait_for_one_hour_of_each_outage() {
         let outage = Outage::default();
         let began = Instant::now();
-        let at = |minutes: u64| outage.is_young(began + Duration::from_secs(minutes * 60));
+        let after = |minutes: u64| began + Duration::from_secs(minutes * 60);
+        let at = |minutes| outage.is_young("t", after(minutes));
         assert!((0..60).step_by(5).all(at));
         assert!(!at(60) && !at(70));
+        assert!(
+            outage.is_young("other", after(70)),
+            "each topic has its own hour"
+        );
         assert!(at(90), "the registry has worked in between");
     }
 }

@@ -104,6 +104,8 @@ pub(super) fn details(tables: &[TableStatus], now_ms: i64) -> Vec<String> {
                 duration(now_ms.saturating_sub(table.updated_ms).max(0)),
                 if status.is_outdated {
                     ", and lacks later changes"
+                } else if status.is_unchecked {
+                    ", and not checked for lack of time"
                 } else {
                     ""
                 },
@@ -147,6 +149,10 @@ pub(super) fn totals(tables: &[TableStatus]) -> Vec<String> {
     let outdated = tables.iter().filter(|status| status.is_outdated).count();
     if let Some(line) = lines.last_mut().filter(|_| outdated > 0) {
         line.push_str(&format!("; {outdated} without the latest changes"));
+    }
+    let unchecked = tables.iter().filter(|status| status.is_unchecked).count();
+    if let Some(line) = lines.last_mut().filter(|_| unchecked > 0) {
+        line.push_str(&format!("; {unchecked} not checked for lack of time"));
     }
     let converting = || {
         tables
