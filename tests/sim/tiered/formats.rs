@@ -147,3 +147,8 @@ fn after_unclean_elections_the_table_has_the_leaders_history() {
     let situations = [("converted", 2), ("cut file rewritten", 10)];
     expect(25, |seed| scenario(seed, false), &situations);
 }
+
+#[test]
+fn a_merge_whose_inputs_were_in_a_page_meanwhile_has_all_rows() {
+    super::run(265, scenario(265, true)).unwrap();
+}

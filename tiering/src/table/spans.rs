@@ -65,13 +65,20 @@ pub fn spans_of_log(log: &RemoteLogImage) -> Vec<Span> {
 }
 
 /// The offset from which a new file that ends at `end_offset` gets rows. The file replaces `inputs`.
+///
+/// A manifest page that has taken in an input meanwhile does not count. An offset that is too low
+/// costs a rewrite, but one that is too high would go unnoticed by [`Span::may_not_fit`].
 pub fn rows_start(
     log: &RemoteLogImage,
     end_offset: Offset,
     inputs: &[RemoteLogSegmentMetadata],
 ) -> Offset {
     let others = log.readable().filter(|entry| {
-        entry.end_offset < end_offset && inputs.iter().all(|input| input.id != entry.id)
+        let stands_for = |input: &RemoteLogSegmentMetadata| {
+            let offsets = entry.base_offset..entry.end_offset;
+            input.id == entry.id || entry.page().is_some() && offsets.contains(&input.base_offset)
+        };
+        entry.end_offset < end_offset && !inputs.iter().any(stands_for)
     });
     let log_start = log.tiering().unwrap_or_default().log_start_offset;
     others.fold(log_start, |start, entry| start.max(entry.end_offset))
