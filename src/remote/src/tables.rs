@@ -255,14 +255,18 @@ impl Tier {
             .map(|topic| self.table_status(image, topic.id, &topic.name, deadline))
             .collect();
         let reads = futures::stream::iter(reads).buffer_unordered(STATUSES_AT_ONCE);
-        let mut read: Vec<_> = reads.collect().await;
-        // A check lists a table's folder, so no table is checked before all are read.
-        let checks = read.iter_mut().filter_map(|(status, table)| {
-            Some(self.check_table(image, table.take()?, status, deadline))
+        // A check lists a table's folder. No read waits for a check, and no check for another table's read.
+        let (sender, read) = futures::channel::mpsc::unbounded();
+        let checks = read.map(|(mut status, table)| async move {
+            if let Some(table) = table {
+                self.check_table(image, table, &mut status, deadline).await;
+            }
+            status
         });
-        let checks = futures::stream::iter(Vec::from_iter(checks));
-        checks.buffer_unordered(STATUSES_AT_ONCE).count().await;
-        let mut statuses = Vec::from_iter(read.into_iter().map(|(status, _)| status));
+        let checks = checks
+            .buffer_unordered(STATUSES_AT_ONCE)
+            .collect::<Vec<_>>();
+        let (_, mut statuses) = tokio::join!(reads.map(Ok).forward(sender), checks);
         statuses.retain(|status| status.has_table || status.parquet_segments > 0);
         statuses.sort_by(|a, b| a.topic.cmp(&b.topic));
         statuses

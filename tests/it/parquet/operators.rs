@@ -116,3 +116,29 @@ async fn the_status_has_the_rows_of_a_table_whose_check_takes_too_long() {
     s3.heal();
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_cannot_be_read_keeps_no_other_from_its_check() {
+    let s3 = strandline_tests::S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &QUICK_TABLES).await;
+    let http = broker.http_address();
+    for topic in ["hung", "other"] {
+        filled(&broker, topic, &TABLE, 1000).await;
+        eventually("the table is complete", || {
+            complete_table(&http, topic, 990)
+        })
+        .await;
+    }
+    let (_, tables) = request(&http, "GET /tier/tables", "").await;
+    let location = tables[0]["location"].as_str().unwrap();
+    let folder = location.trim_end_matches('/').rsplit('/').next().unwrap();
+    s3.inject("GET", folder, u32::MAX, strandline_tests::Fault::Hang);
+    let (_, tables) = request(&http, "GET /tier/tables", "").await;
+    assert!(tables[0]["error"].is_string(), "{tables}");
+    assert!(
+        tables[1]["is_unchecked"] == false && tables[1]["error"].is_null(),
+        "{tables}"
+    );
+    s3.heal();
+    broker.stop().await;
+}

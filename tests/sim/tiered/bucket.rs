@@ -52,7 +52,8 @@ impl Object {
         log: Option<&Arc<RemoteLogImage>>,
         inputs: &[RemoteLogSegmentMetadata],
     ) -> Self {
-        let rows_from = log.map_or(0, |log| rows_start(log, self.entry.end_offset, inputs));
+        let offsets = self.entry.base_offset..self.entry.end_offset;
+        let rows_from = log.map_or(0, |log| rows_start(log, offsets, inputs));
         Self { rows_from, ..self }
     }
 

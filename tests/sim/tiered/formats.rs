@@ -97,7 +97,21 @@ impl Cluster {
         let wanted = self.image.remote_format(id.topic_id);
         let log_start = log.tiering().unwrap_or_default().log_start_offset;
         let mut next = log_start;
-        for span in self.spans(log).ok_or("a page is gone")? {
+        let spans = self.spans(log).ok_or("a page is gone")?;
+        let owned = |offset: &i64| {
+            let mut owners = spans.iter();
+            owners.any(|span| (span.start..span.entry.end_offset).contains(offset))
+        };
+        let firsts = log
+            .readable()
+            .filter(|entry| entry.page().is_none() && entry.end_offset > log_start);
+        if let Some(offset) = firsts
+            .map(|entry| entry.base_offset.max(log_start))
+            .find(|offset| !owned(offset))
+        {
+            return Err(format!("offset {offset} is in no span"));
+        }
+        for span in spans {
             if is_at_rest && has_other_format(&span.entry, wanted) {
                 return Err(format!("{span:?} is never converted"));
             }

@@ -2,9 +2,12 @@
 //!
 //! The segments of different leaders overlap, and DeleteRecords or an unclean election may cut a
 //! segment. A table must have each record once, so a file is in the table only if all its rows lie
-//! within its own offsets. A newer upload ends later, so entries take their offsets in the order of their ends.
+//! within its own offsets. An offset belongs to the entry that begins first, and among those to the longest.
+//! So an entry that lies within another has no offset, and a merge never takes offsets from the entry before it.
 
+use std::cmp::Reverse;
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
 
 use siphasher::sip::SipHasher13;
 use strandline_metadata::RemoteLogImage;
@@ -36,7 +39,7 @@ fn spans_of<'a>(
     mut start: Offset,
 ) -> Vec<Span> {
     let mut entries: Vec<_> = entries.into_iter().collect();
-    entries.sort_by_key(|entry| (entry.end_offset, entry.base_offset, entry.id));
+    entries.sort_by_key(|entry| (entry.base_offset, Reverse(entry.end_offset), entry.id));
     let mut spans = Vec::<Span>::new();
     for entry in entries {
         start = start.max(entry.base_offset);
@@ -54,7 +57,10 @@ fn spans_of<'a>(
             start,
             may_be_truncated: true,
         });
-        start = entry.end_offset;
+        // A segment may have records in a gap.
+        if !entry.is_gap() {
+            start = entry.end_offset;
+        }
     }
     spans
 }
@@ -64,24 +70,29 @@ pub fn spans_of_log(log: &RemoteLogImage) -> Vec<Span> {
     spans_of(log.readable(), log_start)
 }
 
-/// The offset from which a new file that ends at `end_offset` gets rows. The file replaces `inputs`.
+/// The start of the span of a new file with these offsets, which replaces `inputs`.
 ///
-/// A manifest page that has taken in an input meanwhile does not count. An offset that is too low
-/// costs a rewrite, but one that is too high would go unnoticed by [`Span::may_not_fit`].
+/// A start that is too low costs a rewrite, but one that is too high would go unnoticed by
+/// [`Span::may_not_fit`]. So a manifest page that has taken in an input meanwhile does not count.
 pub fn rows_start(
     log: &RemoteLogImage,
-    end_offset: Offset,
+    offsets: Range<Offset>,
     inputs: &[RemoteLogSegmentMetadata],
 ) -> Offset {
-    let others = log.readable().filter(|entry| {
-        let stands_for = |input: &RemoteLogSegmentMetadata| {
-            let offsets = entry.base_offset..entry.end_offset;
-            input.id == entry.id || entry.page().is_some() && offsets.contains(&input.base_offset)
+    let earlier = log.readable().filter(|entry| {
+        let has_taken_in = |input: &RemoteLogSegmentMetadata| {
+            let own = log.get(input.base_offset, input.id);
+            entry.end_offset > input.base_offset
+                && !own.is_some_and(RemoteLogSegmentMetadata::is_readable)
         };
-        entry.end_offset < end_offset && !inputs.iter().any(stands_for)
+        entry.base_offset < offsets.start
+            && entry.end_offset < offsets.end
+            && !entry.is_gap()
+            && !(entry.page().is_some() && inputs.iter().any(has_taken_in))
     });
     let log_start = log.tiering().unwrap_or_default().log_start_offset;
-    others.fold(log_start, |start, entry| start.max(entry.end_offset))
+    let start = log_start.max(offsets.start);
+    earlier.fold(start, |start, entry| start.max(entry.end_offset))
 }
 
 impl Span {
@@ -122,5 +133,93 @@ impl Span {
                 .for_each(|byte| byte.hash(&mut hasher));
         }
         hasher.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use strandline_metadata::{ClusterImage, MetadataRecord};
+    use strandline_types::{
+        Contents, Extent, RemoteFormat, RemoteLogSegmentId, RemoteLogSegmentState,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::manifest::{ManifestPage, entry_of};
+    use crate::planner::tests::remote_segment;
+
+    fn file(number: u64, offsets: Range<Offset>) -> RemoteLogSegmentMetadata {
+        let id = RemoteLogSegmentId::numbered(number, Uuid::nil());
+        RemoteLogSegmentMetadata {
+            id: id.in_format(RemoteFormat::Parquet),
+            state: RemoteLogSegmentState::CopySegmentFinished,
+            ..remote_segment(offsets.start, offsets.end)
+        }
+    }
+
+    fn log_of(entries: &[RemoteLogSegmentMetadata]) -> RemoteLogImage {
+        let mut image = ClusterImage::default();
+        for entry in entries {
+            image.apply(MetadataRecord::RemoteSegment(entry.clone()));
+        }
+        let log = image.remote_state(remote_segment(0, 1).partition);
+        log.map_or_default(|log| RemoteLogImage::clone(log))
+    }
+
+    proptest! {
+        /// Each step uploads a file, or merges the files that begin in a range as a conversion does.
+        #[test]
+        fn each_offset_has_one_span_and_each_misfit_is_found_and_fits_after_one_rewrite(
+            steps in prop::collection::vec((0..20_i64, 1..10_i64, any::<bool>()), 1..12),
+        ) {
+            let mut files = Vec::<(RemoteLogSegmentMetadata, Offset)>::new();
+            let entries = |files: &[(RemoteLogSegmentMetadata, Offset)]| Vec::from_iter(files.iter().map(|file| file.0.clone()));
+            for (number, (base, length, is_merge)) in (1..).zip(steps) {
+                let log = log_of(&entries(&files));
+                let mut offsets = base..base + length;
+                let inputs = files.extract_if(.., |file| is_merge && offsets.contains(&file.0.base_offset));
+                let inputs = Vec::from_iter(inputs.map(|file| file.0));
+                let bases = inputs.iter().map(|input| input.base_offset);
+                if let Some(hull) = bases.min().zip(inputs.iter().map(|input| input.end_offset).max()) {
+                    offsets = hull.0..hull.1;
+                }
+                files.push((file(number, offsets.clone()), rows_start(&log, offsets, &inputs)));
+                let log = log_of(&entries(&files));
+                let spans = spans_of_log(&log);
+                for offset in 0..30 {
+                    let owners = spans.iter().filter(|span| (span.start..span.entry.end_offset).contains(&offset));
+                    prop_assert_eq!(owners.count(), usize::from(log.segment_for(offset).is_some()));
+                }
+                for span in spans {
+                    let (entry, rows_from) = files.iter().find(|file| file.0.id == span.entry.id).unwrap();
+                    prop_assert!(*rows_from == span.start || span.start > entry.base_offset);
+                    let offsets = entry.base_offset..entry.end_offset;
+                    prop_assert_eq!(rows_start(&log, offsets, std::slice::from_ref(entry)), span.start);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_page_counts_unless_it_has_taken_in_the_input() {
+        let [first, second, next] = [file(1, 0..100), file(2, 100..150), file(3, 100..200)];
+        let page = ManifestPage::new(vec![first, second.clone()]).unwrap();
+        let leader = (next.broker_id, next.leader_epoch);
+        let page = entry_of(file(4, 0..1).id, &page, Extent::own(1, 0), leader, 0).unwrap();
+        let log = log_of(&[page, next.clone()]);
+        assert_eq!(rows_start(&log, 100..200, std::slice::from_ref(&next)), 150);
+        assert_eq!(rows_start(&log, 100..200, &[second, next]), 100);
+    }
+
+    #[test]
+    fn a_gap_takes_no_offset_from_a_segment() {
+        let gap = RemoteLogSegmentMetadata {
+            contents: Contents::Gap,
+            ..file(1, 0..100)
+        };
+        let log = log_of(&[gap, file(2, 50..80)]);
+        assert_eq!(spans_of_log(&log).last().unwrap().start, 50);
+        assert_eq!(rows_start(&log, 90..120, &[]), 90);
     }
 }

@@ -359,12 +359,11 @@ impl Rewriter<'_> {
                 self.commit(TierAction::AbandonUpload(output.id)).await?;
                 return Err(error);
             }
-            let id = output.id;
             self.commit(TierAction::Replace(Replacement::of(&inputs, output)))
                 .await?;
             let converted_bytes = &self.manager.tier.converted_bytes;
             converted_bytes.fetch_add(bytes, Ordering::Relaxed);
-            Ok(id)
+            Ok(())
         };
         let replaced = replacing.await;
         let Some(first) = inputs.first() else {
@@ -375,17 +374,9 @@ impl Rewriter<'_> {
         let culprit = replaced.as_ref().err().and_then(RemoteLogError::segment);
         let culprit = inputs.iter().find(|input| Some(input.id) == culprit);
         let culprit = culprit.unwrap_or(first);
-        let replaced = self.unless_lost(culprit, replaced, progress)?;
+        self.unless_lost(culprit, replaced, progress)?;
         if let Some(skipped) = progress.skipped.get_mut(&culprit.id) {
             skipped.growth_bytes = rejected_bytes;
-        }
-        if let Some(id) = replaced {
-            // A file that was just written for its span is not written again for it.
-            let spans = spans_of_log(&self.log());
-            let own = spans.iter().find(|span| span.entry.id == id);
-            progress
-                .fitting
-                .extend(own.map(|own| Span::signature([own])));
         }
         Ok(())
     }

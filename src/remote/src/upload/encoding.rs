@@ -54,7 +54,8 @@ pub(crate) fn row_rules(
     inputs: &[RemoteLogSegmentMetadata],
 ) -> Option<RowRules> {
     let log = image.remote_state(started.partition);
-    let rows_from = log.map_or(0, |log| rows_start(log, started.end_offset, inputs));
+    let offsets = started.base_offset..started.end_offset;
+    let rows_from = log.map_or(0, |log| rows_start(log, offsets, inputs));
     let aborted = decode_transaction_index(&files.aborted_transactions)?.into_iter();
     let aborted = aborted.map(|one| (one.producer_id, one.first_offset..one.last_offset));
     Some(RowRules::new(
