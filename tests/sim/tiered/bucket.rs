@@ -46,14 +46,10 @@ impl Object {
         }
     }
 
-    /// The object as a broker writes it that knows `log`, in place of `inputs`.
-    pub fn with_rows(
-        self,
-        log: Option<&Arc<RemoteLogImage>>,
-        inputs: &[RemoteLogSegmentMetadata],
-    ) -> Self {
+    /// The object as a broker writes it that knows `log`.
+    pub fn with_rows(self, log: Option<&Arc<RemoteLogImage>>) -> Self {
         let offsets = self.entry.base_offset..self.entry.end_offset;
-        let rows_from = log.map_or(0, |log| rows_start(log, offsets, inputs));
+        let rows_from = log.map_or(0, |log| rows_start(log, offsets));
         Self { rows_from, ..self }
     }
 

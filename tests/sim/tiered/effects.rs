@@ -228,7 +228,7 @@ impl Cluster {
         disk.bases.windows(2).find(|pair| **pair == offsets)?;
         let records = (entry.base_offset..entry.end_offset).filter_map(|offset| disk.get(offset));
         let lineage = LeaderEpochs::from_entries(disk.epochs.range(0, entry.end_offset));
-        Some(Object::segment(entry, records.collect(), lineage).with_rows(self.heard_log(at), &[]))
+        Some(Object::segment(entry, records.collect(), lineage).with_rows(self.heard_log(at)))
     }
 
     fn execute(&mut self, at: usize, action: Action) -> Result<Outcome, String> {

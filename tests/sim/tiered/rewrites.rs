@@ -558,9 +558,6 @@ impl Cluster {
             Contents::own((bytes, 0), (0, 0)),
         )?;
         self.count("clone rewritten", self.partitions[rewriter.at / 3].is_clone);
-        Some(
-            Object::segment(&entry, records, lineage)
-                .with_rows(self.heard_log(rewriter.at), inputs),
-        )
+        Some(Object::segment(&entry, records, lineage).with_rows(self.heard_log(rewriter.at)))
     }
 }

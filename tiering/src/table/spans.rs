@@ -12,7 +12,11 @@ use std::ops::Range;
 use siphasher::sip::SipHasher13;
 use strandline_metadata::RemoteLogImage;
 use strandline_table::FileFacts;
-use strandline_types::{EpochStart, Offset, RemoteLogSegmentMetadata};
+use strandline_types::{BrokerId, EpochStart, Offset, RemoteLogSegmentMetadata};
+
+/// The uploader of a Parquet file that a salvage has chosen. The salvage may have shortened the file,
+/// or left out a segment that had its first offsets.
+pub(crate) const SALVAGED: BrokerId = BrokerId(-1);
 
 /// An entry, which has the offsets from `start` to its end for itself.
 #[derive(Clone, Debug)]
@@ -70,25 +74,16 @@ pub fn spans_of_log(log: &RemoteLogImage) -> Vec<Span> {
     spans_of(log.readable(), log_start)
 }
 
-/// The start of the span of a new file with these offsets, which replaces `inputs`.
+/// The start of the span of a new file with these offsets.
 ///
 /// A start that is too low costs a rewrite, but one that is too high would go unnoticed by
-/// [`Span::may_not_fit`]. So a manifest page that has taken in an input meanwhile does not count.
-pub fn rows_start(
-    log: &RemoteLogImage,
-    offsets: Range<Offset>,
-    inputs: &[RemoteLogSegmentMetadata],
-) -> Offset {
+/// [`Span::may_not_fit`]. So a manifest page does not count, whose segments may lie within the file.
+pub fn rows_start(log: &RemoteLogImage, offsets: Range<Offset>) -> Offset {
     let earlier = log.readable().filter(|entry| {
-        let has_taken_in = |input: &RemoteLogSegmentMetadata| {
-            let own = log.get(input.base_offset, input.id);
-            entry.end_offset > input.base_offset
-                && !own.is_some_and(RemoteLogSegmentMetadata::is_readable)
-        };
         entry.base_offset < offsets.start
             && entry.end_offset < offsets.end
             && !entry.is_gap()
-            && !(entry.page().is_some() && inputs.iter().any(has_taken_in))
+            && entry.page().is_none()
     });
     let log_start = log.tiering().unwrap_or_default().log_start_offset;
     let start = log_start.max(offsets.start);
@@ -108,7 +103,9 @@ impl Span {
     /// Whether only the facts of the file tell its [`Self::fit`]. The others were written for their spans.
     pub fn may_not_fit(&self) -> bool {
         self.entry.id.format().is_parquet()
-            && (self.may_be_truncated || self.start > self.entry.base_offset)
+            && (self.may_be_truncated
+                || self.start > self.entry.base_offset
+                || self.entry.broker_id == SALVAGED)
     }
 
     pub fn fit(&self, facts: &FileFacts) -> Fit {
@@ -146,6 +143,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::backup::restore::{SegmentCondition, SegmentHistory};
     use crate::manifest::{ManifestPage, entry_of};
     use crate::planner::tests::remote_segment;
 
@@ -184,7 +182,7 @@ mod tests {
                 if let Some(hull) = bases.min().zip(inputs.iter().map(|input| input.end_offset).max()) {
                     offsets = hull.0..hull.1;
                 }
-                files.push((file(number, offsets.clone()), rows_start(&log, offsets, &inputs)));
+                files.push((file(number, offsets.clone()), rows_start(&log, offsets)));
                 let log = log_of(&entries(&files));
                 let spans = spans_of_log(&log);
                 for offset in 0..30 {
@@ -195,21 +193,38 @@ mod tests {
                     let (entry, rows_from) = files.iter().find(|file| file.0.id == span.entry.id).unwrap();
                     prop_assert!(*rows_from == span.start || span.start > entry.base_offset);
                     let offsets = entry.base_offset..entry.end_offset;
-                    prop_assert_eq!(rows_start(&log, offsets, std::slice::from_ref(entry)), span.start);
+                    prop_assert_eq!(rows_start(&log, offsets), span.start);
                 }
             }
         }
     }
 
     #[test]
-    fn a_page_counts_unless_it_has_taken_in_the_input() {
+    fn a_file_that_overlaps_a_page_fits_once_the_page_is_expanded() {
         let [first, second, next] = [file(1, 0..100), file(2, 100..150), file(3, 100..200)];
-        let page = ManifestPage::new(vec![first, second.clone()]).unwrap();
+        let page = ManifestPage::new(vec![first.clone(), second.clone()]).unwrap();
         let leader = (next.broker_id, next.leader_epoch);
         let page = entry_of(file(4, 0..1).id, &page, Extent::own(1, 0), leader, 0).unwrap();
-        let log = log_of(&[page, next.clone()]);
-        assert_eq!(rows_start(&log, 100..200, std::slice::from_ref(&next)), 150);
-        assert_eq!(rows_start(&log, 100..200, &[second, next]), 100);
+        let paged = log_of(&[page, next.clone()]);
+        let overlapping = spans_of_log(&paged).pop().unwrap();
+        assert!(overlapping.start == 150 && overlapping.may_not_fit());
+        let expanded = spans_of_log(&log_of(&[first, second, next])).pop().unwrap();
+        assert_eq!((expanded.start, rows_start(&paged, 100..200)), (100, 100));
+    }
+
+    #[test]
+    fn each_file_of_a_salvage_is_examined() {
+        let mut history = SegmentHistory::default();
+        let lineage = file(1, 0..1).segment_leader_epochs;
+        for (number, base) in [(1, 0), (2, 10), (3, 20)] {
+            history.add(
+                file(number, base..base + 10),
+                &lineage,
+                SegmentCondition::Whole,
+            );
+        }
+        let spans = spans_of_log(&log_of(&history.finish(|| file(4, 0..1).id).entries));
+        assert_eq!(spans.iter().filter(|span| span.may_not_fit()).count(), 3);
     }
 
     #[test]
@@ -220,6 +235,6 @@ mod tests {
         };
         let log = log_of(&[gap, file(2, 50..80)]);
         assert_eq!(spans_of_log(&log).last().unwrap().start, 50);
-        assert_eq!(rows_start(&log, 90..120, &[]), 90);
+        assert_eq!(rows_start(&log, 90..120), 90);
     }
 }

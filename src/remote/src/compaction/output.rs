@@ -117,7 +117,7 @@ impl Rewriter<'_> {
         let uploader = uploader.with_part_bytes(part_bytes);
         let topic = self.topic();
         let outage = dead.map_or(RegistryOutage::Wait, |_| RegistryOutage::WaitAnHour);
-        let encoding = manager.encoding_of((topic, outage), &started, &files, inputs)?;
+        let encoding = manager.encoding_of((topic, outage), &started, &files)?;
         let upload = uploader.upload_encoded(&started, &files, check, Some(topic), encoding);
         let upload = Box::pin(upload);
         unless_hung(

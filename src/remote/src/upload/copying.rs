@@ -28,12 +28,8 @@ impl RemoteLogManager {
         let topic = &partition.topic_partition.topic;
         let class = storage_class(self.node.quorum.image().topic_configs(topic));
         let uploader = self.tier.uploader.with_storage_class(class);
-        let encoding = self.encoding_of(
-            (topic, crate::RegistryOutage::WaitAnHour),
-            started,
-            &files,
-            &[],
-        )?;
+        let encoding =
+            self.encoding_of((topic, crate::RegistryOutage::WaitAnHour), started, &files)?;
         let uploaded = uploader
             .upload_encoded(started, &files, check, Some(topic), encoding)
             .await;

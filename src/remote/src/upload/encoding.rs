@@ -25,20 +25,19 @@ pub enum RegistryOutage {
 }
 
 impl RemoteLogManager {
-    /// `None` for a plain segment. `started` replaces `inputs`.
+    /// `None` for a plain segment.
     pub(crate) fn encoding_of(
         &self,
         (topic, outage): (&str, RegistryOutage),
         started: &RemoteLogSegmentMetadata,
         files: &SegmentFiles,
-        inputs: &[RemoteLogSegmentMetadata],
     ) -> Result<Option<Box<Encoding>>, RemoteLogError> {
         let values = match started.id.format() {
             RemoteFormat::Segment => return Ok(None),
             RemoteFormat::Parquet => None,
             RemoteFormat::ParquetWithJson => self.value_decoders.as_ref(),
         };
-        let rules = row_rules(&self.node.quorum.image(), started, files, inputs);
+        let rules = row_rules(&self.node.quorum.image(), started, files);
         let rules = rules.ok_or_else(|| RemoteLogError::unknown_aborts(started.id))?;
         let values = values.map(|make| make(topic, outage));
         let encoders = self.tier.encoders.clone();
@@ -51,11 +50,10 @@ pub(crate) fn row_rules(
     image: &ClusterImage,
     started: &RemoteLogSegmentMetadata,
     files: &SegmentFiles,
-    inputs: &[RemoteLogSegmentMetadata],
 ) -> Option<RowRules> {
     let log = image.remote_state(started.partition);
     let offsets = started.base_offset..started.end_offset;
-    let rows_from = log.map_or(0, |log| rows_start(log, offsets, inputs));
+    let rows_from = log.map_or(0, |log| rows_start(log, offsets));
     let aborted = decode_transaction_index(&files.aborted_transactions)?.into_iter();
     let aborted = aborted.map(|one| (one.producer_id, one.first_offset..one.last_offset));
     Some(RowRules::new(

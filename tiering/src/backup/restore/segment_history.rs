@@ -127,6 +127,9 @@ impl SegmentHistory {
         }
         // Compaction makes the start of an epoch an estimate. All entries must have the same one.
         for entry in &mut log.entries {
+            if entry.id.format().is_parquet() {
+                entry.broker_id = crate::table::SALVAGED;
+            }
             let first = self
                 .lineage
                 .partition_point(|e| e.start_offset <= entry.base_offset);

@@ -61,7 +61,7 @@ impl Step<'_> {
         .await?;
         let topic = image.topic_by_id(topic_id).map(|topic| &*topic.name);
         // A plain segment would be larger, and retention would delete records for it.
-        let rules = row_rules(&image, &started, &files, inputs).ok_or_else(no_copy)?;
+        let rules = row_rules(&image, &started, &files).ok_or_else(no_copy)?;
         let encoding = Box::new(Encoding::new(recovery.tier.encoders.clone(), rules, None));
         let upload = uploader.upload_encoded(&started, &files, check, topic, Some(encoding));
         let upload = Box::pin(upload);
