@@ -29,6 +29,8 @@ use crate::{OwnershipError, Tier, recheck};
 
 /// A publisher looks this often whether its interval has become shorter, and retries after this time.
 const TICK: Duration = Duration::from_secs(5);
+/// A table stays behind if its topic and all Parquet files are deleted while no broker publishes.
+const SWEEP_AFTER_INTERVALS: u32 = 10;
 const STATUSES_AT_ONCE: usize = 32;
 /// For all tables together, because operators ask for the status during an outage.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,6 +70,8 @@ pub struct TablePublishing {
     seen: Option<Arc<ClusterImage>>,
     /// The bucket may have a table whose topic no longer has one.
     has_dropped_tables: bool,
+    /// Since when this broker publishes, until it has looked for tables that its predecessor has left.
+    unswept_since: Option<Instant>,
 }
 
 impl TablePublishing {
@@ -78,12 +82,16 @@ impl TablePublishing {
             publishers: BTreeMap::new(),
             seen: None,
             has_dropped_tables: false,
+            unswept_since: None,
         }
     }
 
     fn follow(&mut self, image: Arc<ClusterImage>) {
         let topics: BTreeMap<_, _> = image.table_topics().map(|t| (t.id, &t.name)).collect();
-        // Parquet files outlive their table, so a cluster without any has nothing to list.
+        if self.seen.is_none() {
+            self.unswept_since = Some(Instant::now());
+        }
+        // A cluster without Parquet files lists later, and only once.
         self.has_dropped_tables |= match self.seen {
             Some(_) => self.publishers.keys().any(|id| !topics.contains_key(id)),
             None => !topics.is_empty() || !topics_with_parquet(&image).is_empty(),
@@ -136,6 +144,11 @@ impl Task for TablePublishing {
         {
             self.follow(image);
         }
+        let interval_ms = node.config().number_of(keys::STRANDLINE_TABLE_INTERVAL_MS);
+        let delay =
+            Duration::from_millis(interval_ms.max(0) as u64).saturating_mul(SWEEP_AFTER_INTERVALS);
+        let is_due = |since: &mut Instant| since.elapsed() >= delay;
+        self.has_dropped_tables |= self.unswept_since.take_if(is_due).is_some();
         if self.has_dropped_tables {
             self.drop_tables().await?;
             self.has_dropped_tables = false;

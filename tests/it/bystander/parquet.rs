@@ -42,6 +42,9 @@ async fn uploads_that_wait_for_a_hung_registry_hold_up_no_other_table() {
     let own = [
         ("strandline.console.schema.registry.url", url.as_str()),
         ("remote.log.manager.copier.thread.pool.size", "2"),
+        // The defaults. With the harness's short pauses, the retries alone would fill the slots.
+        ("remote.log.manager.task.retry.backoff.ms", "500"),
+        ("remote.log.manager.task.retry.backoff.max.ms", "30000"),
     ];
     let mut broker =
         TestBroker::start_tiered(&[&QUICK_TABLES[..], &BYSTANDER, &own].concat()).await;

@@ -37,6 +37,24 @@ async fn segments_become_a_table_and_plain_again_with_the_same_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_table_of_a_topic_that_was_deleted_while_no_broker_published_leaves_the_bucket() {
+    let mut broker = start(&[]).await;
+    filled(&broker, "t", &TIERED, 1000).await;
+    offloaded(&mut broker.client().await, "t").await;
+    broker.stop().await;
+    let folder = broker.path().join("remote/tables").join("a".repeat(32));
+    let hint = folder.join("metadata/version-hint.text");
+    std::fs::create_dir_all(hint.parent().unwrap()).unwrap();
+    std::fs::write(&hint, "1").unwrap();
+    crate::server::restore::serve(&mut broker, "t").await;
+    eventually("the table is gone", || async {
+        (!hint.exists()).then_some(())
+    })
+    .await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn segments_in_pages_are_converted_in_both_directions() {
     let mut broker = start(&[]).await;
     let values = filled(&broker, "t", &TINY_SEGMENTS, 2000).await;

@@ -17,6 +17,7 @@ use crate::crc32c;
 use crate::planner::distinct_bytes;
 use crate::side::{SectionKind, SideError, SideObject, replaced_by};
 use crate::store::{RemoteStore, describe};
+use crate::table::mark_for_examination;
 
 /// Side objects of a page that are read, and how many at a time.
 const MOST_SEGMENTS: usize = 4096;
@@ -111,6 +112,8 @@ pub async fn rebuild_in(
         *segment = segment.borrowed_by(topic_id);
     }
     drop_other_versions(entry, &mut segments);
+    // The lost page may have been written by a salvage.
+    segments.iter_mut().for_each(mark_for_examination);
     ManifestPage::covering(entry, segments)
 }
 

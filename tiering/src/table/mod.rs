@@ -23,7 +23,7 @@ use thiserror::Error;
 pub use catalog::{PublishedTable, TableSummary, load_table};
 pub use manifests::{MissingOffsets, facts_of};
 pub use publisher::{Condition, Publisher, TableStore, drop_other_tables};
-pub(crate) use spans::SALVAGED;
+pub(crate) use spans::mark_for_examination;
 pub use spans::{Fit, Span, rows_start, spans_of_log};
 
 use crate::cache::FetchError;

@@ -11,12 +11,17 @@ use std::ops::Range;
 
 use siphasher::sip::SipHasher13;
 use strandline_metadata::RemoteLogImage;
+use strandline_metadata::controller::UNKNOWN_UPLOADER;
 use strandline_table::FileFacts;
-use strandline_types::{BrokerId, EpochStart, Offset, RemoteLogSegmentMetadata};
+use strandline_types::{EpochStart, Offset, RemoteLogSegmentMetadata};
 
-/// The uploader of a Parquet file that a salvage has chosen. The salvage may have shortened the file,
-/// or left out a segment that had its first offsets.
-pub(crate) const SALVAGED: BrokerId = BrokerId(-1);
+/// For an entry that was derived from the bucket. A salvage may have shortened a Parquet file, or left
+/// out the segment that had its first offsets.
+pub(crate) fn mark_for_examination(entry: &mut RemoteLogSegmentMetadata) {
+    if entry.id.format().is_parquet() {
+        entry.broker_id = UNKNOWN_UPLOADER;
+    }
+}
 
 /// An entry, which has the offsets from `start` to its end for itself.
 #[derive(Clone, Debug)]
@@ -105,7 +110,7 @@ impl Span {
         self.entry.id.format().is_parquet()
             && (self.may_be_truncated
                 || self.start > self.entry.base_offset
-                || self.entry.broker_id == SALVAGED)
+                || self.entry.broker_id == UNKNOWN_UPLOADER)
     }
 
     pub fn fit(&self, facts: &FileFacts) -> Fit {

@@ -61,7 +61,7 @@ pub(crate) use remote_store::parse_store_value;
 pub use remote_store::{
     KnownRemoteStore, RemoteStoreStep, other_remote_stores, prefix_command, remote_store_key,
 };
-pub use rewrites::Replacement;
+pub use rewrites::{Replacement, UNKNOWN_UPLOADER};
 pub use security::ScramChange;
 pub use tiering::{TierAction, TierRequest, leads_tier, tier_command, tiering_epoch};
 pub use topics::NewTopic;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use minicbor::{Decode, Encode};
 use strandline_types::{
-    Contents, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
+    BrokerId, Contents, Offset, RemoteLogSegmentId, RemoteLogSegmentMetadata, TopicIdPartition,
 };
 
 use super::Refusal;
@@ -16,6 +16,11 @@ use crate::{
     ClusterImage, CompactionFence, CompactionState, MetadataRecord, RemoteLogImage, SegmentBundle,
     TieringState,
 };
+
+/// The `broker_id` of a Parquet file that no leader has announced: a scrub has written it, or it was
+/// found in the bucket.
+#[doc(hidden)]
+pub const UNKNOWN_UPLOADER: BrokerId = BrokerId(-1);
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Replacement {
@@ -64,12 +69,19 @@ pub(super) fn replace(
     }: Replacement,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let (partition, mut expected) = (output.partition, BTreeSet::from_iter(inputs));
-    if !is_started(log, output.id) || !output.is_readable() {
+    // The leader would abandon an announcement that is not its own.
+    let is_repair = output.broker_id == UNKNOWN_UPLOADER
+        && output.id.format().is_parquet()
+        && log.find(output.id).is_none()
+        && image.is_tiered(partition.topic_id);
+    if !(is_repair || is_started(log, output.id)) || !output.is_readable() {
         return Err(not_started(output.id));
     }
-    image
-        .check_remote_segment(&output)
-        .map_err(Refusal::Fenced)?;
+    if !is_repair {
+        image
+            .check_remote_segment(&output)
+            .map_err(Refusal::Fenced)?;
+    }
     let (mut names, mut end_offset, mut bundles) =
         (Names::new(image), output.base_offset, BTreeSet::new());
     names.add(&output)?;

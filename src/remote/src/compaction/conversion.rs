@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, TryStreamExt};
+use strandline_metadata::config::TopicConfig;
 use strandline_metadata::controller::{Replacement, TierAction};
 use strandline_node::runtime::clock::now_ms;
 use strandline_tiering::conversion::{
@@ -26,6 +27,8 @@ use crate::{RemoteLogError, ensure};
 /// A segment that could not be rewritten is tried again after this time, or after a change of the settings.
 const SKIP_TIME: Duration = Duration::from_secs(3600);
 const SIDES_AT_ONCE: usize = 4;
+/// After a salvage, all files are examined. Other topics wait for the lane meanwhile.
+const MAX_EXAMINED_IN_A_RUN: usize = 64;
 
 /// Spares requests. A partition without it repeats reads, and no rewrite.
 #[derive(Default)]
@@ -34,13 +37,20 @@ pub(super) struct Progress {
     settings: (RemoteFormat, i64),
     /// The committed log start offset at the run before.
     log_start_offset: Option<Offset>,
-    /// The signatures of the spans whose files fit.
-    fitting: HashSet<u64>,
+    /// By the signature of an entry's span.
+    fitting: HashMap<u64, Fitting>,
     /// The manifest pages that have only segments of the wanted format.
     converted_pages: HashSet<RemoteLogSegmentId>,
     /// The bytes by which the segments of an entry grow as plain segments, by its id and base offset.
     growth: HashMap<(RemoteLogSegmentId, Offset), u64>,
     skipped: HashMap<RemoteLogSegmentId, Skipped>,
+}
+
+/// The files of an entry that are known to fit.
+#[derive(Default)]
+struct Fitting {
+    is_all: bool,
+    some: HashSet<RemoteLogSegmentId>,
 }
 
 struct Skipped {
@@ -70,6 +80,16 @@ impl Rewriter<'_> {
         self.image.remote_format(self.partition.id().topic_id)
     }
 
+    /// The newest settings. Those of the partition may be older than the format, although one request
+    /// has changed both.
+    fn newest_config(&self) -> TopicConfig {
+        let node = &self.manager.node;
+        TopicConfig::resolve(
+            node.quorum.image().topic_configs(self.topic()),
+            &node.config(),
+        )
+    }
+
     /// Whether the partition may have work. `remote.log.copy.disable` makes its remote log read-only.
     pub(super) fn has_parquet_work(&self) -> bool {
         let log = self.log();
@@ -80,7 +100,7 @@ impl Rewriter<'_> {
 
     /// `retention.bytes`, or -1 where it does not apply.
     fn retention_bytes(&self) -> i64 {
-        let config = self.partition.config();
+        let config = self.newest_config();
         if config.cleanup_policy.delete {
             config.retention_bytes
         } else {
@@ -158,35 +178,58 @@ impl Rewriter<'_> {
         let log_start = log.tiering().unwrap_or_default().log_start_offset;
         let is_moving = progress.log_start_offset.replace(log_start) != Some(log_start);
         let tier = &self.manager.tier;
-        let mut fitting = HashSet::new();
+        let mut entries = spans_of_log(&log);
+        entries.retain(|entry| entry.entry.id.format().is_parquet());
+        let signatures: HashSet<_> = entries.iter().map(|one| Span::signature([one])).collect();
+        progress
+            .fitting
+            .retain(|signature, _| signatures.contains(signature));
         let mut misfits = Vec::new();
-        for entry in spans_of_log(&log) {
+        let mut examined = 0;
+        for entry in entries {
             let signature = Span::signature([&entry]);
+            if progress
+                .fitting
+                .get(&signature)
+                .is_some_and(|known| known.is_all)
+            {
+                continue;
+            }
             let mut fits = true;
-            if entry.entry.id.format().is_parquet() && !progress.fitting.contains(&signature) {
-                let spans = entry.split(&tier.segments_of(&entry.entry).await?);
-                for span in spans.into_iter().filter(Span::may_not_fit) {
-                    let is_cut = span.entry.base_offset < log_start && span.start == log_start;
-                    if is_cut && is_moving || progress.skips(&span.entry) {
-                        fits = false;
-                        continue;
-                    }
-                    let facts = facts_of(&tier.reader.cache, &span.entry).await;
-                    let facts =
-                        self.unless_lost(&span.entry, facts.map_err(Into::into), progress)?;
-                    fits &= facts.is_some();
-                    if facts
-                        .flatten()
-                        .is_some_and(|facts| span.fit(&facts) != Fit::Exact)
-                    {
+            let spans = entry.split(&tier.segments_of(&entry.entry).await?);
+            for span in spans.into_iter().filter(Span::may_not_fit) {
+                let known = progress.fitting.get(&signature);
+                let is_cut = span.entry.base_offset < log_start && span.start == log_start;
+                if known.is_some_and(|known| known.some.contains(&span.entry.id)) {
+                    continue;
+                } else if is_cut && is_moving || progress.skips(&span.entry) {
+                    fits = false;
+                    continue;
+                } else if examined == MAX_EXAMINED_IN_A_RUN {
+                    return Ok(misfits);
+                }
+                examined += 1;
+                let facts = facts_of(&tier.reader.cache, &span.entry).await;
+                match self.unless_lost(&span.entry, facts.map_err(Into::into), progress)? {
+                    None => fits = false,
+                    Some(Some(facts)) if span.fit(&facts) != Fit::Exact => {
                         fits = false;
                         misfits.push(span.entry);
                     }
+                    Some(_) => {
+                        let known = progress.fitting.entry(signature).or_default();
+                        known.some.insert(span.entry.id);
+                    }
                 }
             }
-            fitting.extend(fits.then_some(signature));
+            if fits {
+                let all = Fitting {
+                    is_all: true,
+                    some: HashSet::new(),
+                };
+                progress.fitting.insert(signature, all);
+            }
         }
-        progress.fitting = fitting;
         Ok(misfits)
     }
 
@@ -345,7 +388,8 @@ impl Rewriter<'_> {
         let image = self.manager.node.quorum.image();
         let is_wanted = image.remote_format(self.partition.id().topic_id) == format;
         drop(image);
-        ensure(is_wanted, RemoteLogError::Overtaken)?;
+        let is_paused = self.newest_config().remote_log_copy_disable;
+        ensure(is_wanted && !is_paused, RemoteLogError::Overtaken)?;
         self.check_inputs(&inputs)?;
         let mut rejected_bytes = 0;
         let replacing = async {

@@ -127,9 +127,7 @@ impl SegmentHistory {
         }
         // Compaction makes the start of an epoch an estimate. All entries must have the same one.
         for entry in &mut log.entries {
-            if entry.id.format().is_parquet() {
-                entry.broker_id = crate::table::SALVAGED;
-            }
+            crate::table::mark_for_examination(entry);
             let first = self
                 .lineage
                 .partition_point(|e| e.start_offset <= entry.base_offset);

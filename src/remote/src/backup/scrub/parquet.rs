@@ -2,8 +2,8 @@
 //! An encoder need not write the same bytes twice, so the file cannot be written again under its key.
 //! Clones and earlier restore points keep the fault.
 //!
-//! Crash consistency: the replacement is announced only after its upload, because the leader abandons
-//! the announcements that are not its own. A crash in between leaves two orphans.
+//! Crash consistency: the replacement is not announced, because the leader abandons the announcements
+//! that are not its own. A crash or a failure after the upload leaves two orphans.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -11,7 +11,7 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 
 use futures::FutureExt;
-use strandline_metadata::controller::{Replacement, TierAction, TierRequest};
+use strandline_metadata::controller::{Replacement, TierAction, TierRequest, UNKNOWN_UPLOADER};
 use strandline_tiering::merge::output_of;
 use strandline_tiering::table::facts_of;
 use strandline_tiering::upload::Encoding;
@@ -65,7 +65,8 @@ impl Step<'_> {
         let encoding = Box::new(Encoding::new(recovery.tier.encoders.clone(), rules, None));
         let upload = uploader.upload_encoded(&started, &files, check, topic, Some(encoding));
         let upload = Box::pin(upload);
-        let output = unless_hung(&recovery.partitions, scratch.log_dir(), upload.map(Ok)).await??;
+        let mut output =
+            unless_hung(&recovery.partitions, scratch.log_dir(), upload.map(Ok)).await??;
         let mut actions = Vec::new();
         let current = recovery.image();
         let log = current.remote_log(entry.partition);
@@ -76,8 +77,7 @@ impl Step<'_> {
                 actions.push(TierAction::ExpandPage(page.clone(), segments));
             }
         }
-        // With the announcement first, the collector deletes the objects if a later step fails.
-        actions.insert(0, TierAction::StartRewrite(started));
+        output.broker_id = UNKNOWN_UPLOADER;
         actions.push(TierAction::Replace(Replacement::of(inputs, output)));
         for action in actions {
             let request = TierRequest::new(&image, entry.partition, leader, action);
