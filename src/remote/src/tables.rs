@@ -12,6 +12,7 @@ use futures::StreamExt;
 use serde::{Deserialize, Serialize};
 use strandline_metadata::ClusterImage;
 use strandline_metadata::config::keys;
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION};
 use strandline_node::Node;
 use strandline_node::runtime::clock::now_ms;
 use strandline_node::tasks::{Scope, Task};
@@ -30,7 +31,7 @@ use crate::{OwnershipError, Tier, recheck};
 /// A publisher looks this often whether its interval has become shorter, and retries after this time.
 const TICK: Duration = Duration::from_secs(5);
 /// A table stays behind if its topic and all Parquet files are deleted while no broker publishes.
-const SWEEP_AFTER_INTERVALS: u32 = 10;
+const LATE_LISTING_INTERVALS: u32 = 10;
 const STATUSES_AT_ONCE: usize = 32;
 /// For all tables together, because operators ask for the status during an outage.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,7 +72,7 @@ pub struct TablePublishing {
     /// The bucket may have a table whose topic no longer has one.
     has_dropped_tables: bool,
     /// Since when this broker publishes, until it has looked for tables that its predecessor has left.
-    unswept_since: Option<Instant>,
+    unlisted_since: Option<Instant>,
 }
 
 impl TablePublishing {
@@ -82,14 +83,14 @@ impl TablePublishing {
             publishers: BTreeMap::new(),
             seen: None,
             has_dropped_tables: false,
-            unswept_since: None,
+            unlisted_since: None,
         }
     }
 
     fn follow(&mut self, image: Arc<ClusterImage>) {
         let topics: BTreeMap<_, _> = image.table_topics().map(|t| (t.id, &t.name)).collect();
-        if self.seen.is_none() {
-            self.unswept_since = Some(Instant::now());
+        if self.seen.is_none() && image.feature_level(STRANDLINE_VERSION) >= LEVEL_5 {
+            self.unlisted_since = Some(Instant::now());
         }
         // A cluster without Parquet files lists later, and only once.
         self.has_dropped_tables |= match self.seen {
@@ -146,9 +147,9 @@ impl Task for TablePublishing {
         }
         let interval_ms = node.config().number_of(keys::STRANDLINE_TABLE_INTERVAL_MS);
         let delay =
-            Duration::from_millis(interval_ms.max(0) as u64).saturating_mul(SWEEP_AFTER_INTERVALS);
+            Duration::from_millis(interval_ms.max(0) as u64).saturating_mul(LATE_LISTING_INTERVALS);
         let is_due = |since: &mut Instant| since.elapsed() >= delay;
-        self.has_dropped_tables |= self.unswept_since.take_if(is_due).is_some();
+        self.has_dropped_tables |= self.unlisted_since.take_if(is_due).is_some();
         if self.has_dropped_tables {
             self.drop_tables().await?;
             self.has_dropped_tables = false;

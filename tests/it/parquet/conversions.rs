@@ -46,11 +46,14 @@ async fn the_table_of_a_topic_that_was_deleted_while_no_broker_published_leaves_
     let hint = folder.join("metadata/version-hint.text");
     std::fs::create_dir_all(hint.parent().unwrap()).unwrap();
     std::fs::write(&hint, "1").unwrap();
+    let foreign = folder.join("data.csv");
+    std::fs::write(&foreign, "1").unwrap();
     crate::server::restore::serve(&mut broker, "t").await;
     eventually("the table is gone", || async {
         (!hint.exists()).then_some(())
     })
     .await;
+    assert!(foreign.exists());
     broker.stop().await;
 }
 

@@ -34,6 +34,11 @@ async fn a_scrub_replaces_faulty_files_and_side_objects_from_the_local_log() {
         (5, 0),
         "{report:#?}"
     );
+    let ranks = objects(&broker, "log").into_iter().map(|path| {
+        let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
+        u64::from_str_radix(&name.rsplit('-').next().unwrap()[..12], 16).unwrap()
+    });
+    assert!(ranks.min() > Some(0), "a repair keeps the upload number");
     set(&broker, TOPIC_RESOURCE, "t", &PROMPT).await;
     wait_for_offset(&broker, "t", EARLIEST_LOCAL, 1500).await;
     expect_table(&broker.http_address(), "t", &all).await;

@@ -123,8 +123,12 @@ fn drop_other_versions(
     entry: &RemoteLogSegmentMetadata,
     segments: &mut Vec<RemoteLogSegmentMetadata>,
 ) {
+    // A repaired Parquet file has the upload number of the faulty one.
+    let rank = |id: strandline_types::RemoteLogSegmentId| {
+        (id.upload_number(), id.format().is_parquet().then_some(id))
+    };
     let replaces = |new: &RemoteLogSegmentMetadata, old: &RemoteLogSegmentMetadata| {
-        new.id.upload_number() > old.id.upload_number()
+        rank(new.id) > rank(old.id)
             && new.base_offset <= old.base_offset
             && new.end_offset >= old.end_offset
     };

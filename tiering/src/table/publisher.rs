@@ -378,16 +378,20 @@ pub async fn drop_other_tables<E: From<TableError>>(
     let listed = store.reads.list_with_delimiter(Some(&tables)).await;
     let mut confirm = Some(confirm);
     for folder in listed.map_err(TableError::from)?.common_prefixes {
-        let topic = folder
-            .filename()
-            .and_then(|name| Uuid::try_parse(name).ok());
+        let topic = folder.filename().and_then(|name| {
+            Uuid::try_parse(name)
+                .ok()
+                .filter(|id| id.simple().to_string() == name)
+        });
         let Some(topic) = topic.map(TopicId).filter(|topic| !is_kept(*topic)) else {
             continue;
         };
         if let Some(confirm) = confirm.take() {
             confirm.await?;
         }
-        let objects = store.reads.list(Some(&folder));
+        // Other programs may have files in a folder of this name.
+        let metadata = store.keys.object(&format!("{}/metadata", folder_of(topic)));
+        let objects = store.reads.list(Some(&metadata));
         let paths = objects.map_ok(|object| object.location).try_collect();
         let paths = paths.await.map_err(TableError::from)?;
         if !is_kept(topic) {

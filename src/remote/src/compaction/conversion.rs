@@ -37,8 +37,7 @@ pub(super) struct Progress {
     settings: (RemoteFormat, i64),
     /// The committed log start offset at the run before.
     log_start_offset: Option<Offset>,
-    /// By the signature of an entry's span.
-    fitting: HashMap<u64, Fitting>,
+    fitting: HashMap<RemoteLogSegmentId, Fitting>,
     /// The manifest pages that have only segments of the wanted format.
     converted_pages: HashSet<RemoteLogSegmentId>,
     /// The bytes by which the segments of an entry grow as plain segments, by its id and base offset.
@@ -46,11 +45,11 @@ pub(super) struct Progress {
     skipped: HashMap<RemoteLogSegmentId, Skipped>,
 }
 
-/// The files of an entry that are known to fit.
+/// The signatures of the spans that are known to fit: of a whole entry, and of its examined files.
 #[derive(Default)]
 struct Fitting {
-    is_all: bool,
-    some: HashSet<RemoteLogSegmentId>,
+    entry: Option<u64>,
+    files: HashSet<u64>,
 }
 
 struct Skipped {
@@ -80,7 +79,7 @@ impl Rewriter<'_> {
         self.image.remote_format(self.partition.id().topic_id)
     }
 
-    /// The newest settings. Those of the partition may be older than the format, although one request
+    /// The newest settings. The partition's copy may be older than the format, although one request
     /// has changed both.
     fn newest_config(&self) -> TopicConfig {
         let node = &self.manager.node;
@@ -180,27 +179,27 @@ impl Rewriter<'_> {
         let tier = &self.manager.tier;
         let mut entries = spans_of_log(&log);
         entries.retain(|entry| entry.entry.id.format().is_parquet());
-        let signatures: HashSet<_> = entries.iter().map(|one| Span::signature([one])).collect();
-        progress
-            .fitting
-            .retain(|signature, _| signatures.contains(signature));
+        let ids: HashSet<_> = entries.iter().map(|one| one.entry.id).collect();
+        progress.fitting.retain(|id, _| ids.contains(id));
         let mut misfits = Vec::new();
         let mut examined = 0;
         for entry in entries {
-            let signature = Span::signature([&entry]);
-            if progress
-                .fitting
-                .get(&signature)
-                .is_some_and(|known| known.is_all)
-            {
+            let (id, whole) = (entry.entry.id, Some(Span::signature([&entry])));
+            if progress.fitting.entry(id).or_default().entry == whole {
                 continue;
             }
             let mut fits = true;
             let spans = entry.split(&tier.segments_of(&entry.entry).await?);
             for span in spans.into_iter().filter(Span::may_not_fit) {
-                let known = progress.fitting.get(&signature);
+                let signature = Span::signature([&span]);
                 let is_cut = span.entry.base_offset < log_start && span.start == log_start;
-                if known.is_some_and(|known| known.some.contains(&span.entry.id)) {
+                if progress
+                    .fitting
+                    .entry(id)
+                    .or_default()
+                    .files
+                    .contains(&signature)
+                {
                     continue;
                 } else if is_cut && is_moving || progress.skips(&span.entry) {
                     fits = false;
@@ -217,18 +216,16 @@ impl Rewriter<'_> {
                         misfits.push(span.entry);
                     }
                     Some(_) => {
-                        let known = progress.fitting.entry(signature).or_default();
-                        known.some.insert(span.entry.id);
+                        progress
+                            .fitting
+                            .entry(id)
+                            .or_default()
+                            .files
+                            .insert(signature);
                     }
                 }
             }
-            if fits {
-                let all = Fitting {
-                    is_all: true,
-                    some: HashSet::new(),
-                };
-                progress.fitting.insert(signature, all);
-            }
+            progress.fitting.entry(id).or_default().entry = whole.filter(|_| fits);
         }
         Ok(misfits)
     }

@@ -52,8 +52,12 @@ impl Step<'_> {
         let class = storage_class_of(&image, topic_id);
         let uploader = recovery.tier.uploader.with_storage_class(class);
         let inputs = std::slice::from_ref(entry);
-        let id = RemoteLogSegmentId(Uuid::new_v4()).in_format(RemoteFormat::Parquet);
-        let started = output_of(inputs, id, leader, uploader.planned(bytes)).ok_or_else(no_copy)?;
+        // The file keeps its rank among the uploads: a salvage prefers later ones, and an upload in the
+        // current epoch would count as the end of an unclean election.
+        let id = RemoteLogSegmentId::numbered(entry.id.upload_number(), Uuid::new_v4());
+        let id = id.in_format(RemoteFormat::Parquet);
+        let writer = (leader.0, entry.leader_epoch);
+        let started = output_of(inputs, id, writer, uploader.planned(bytes)).ok_or_else(no_copy)?;
         self.check_writable(&ObjectName {
             store: uploader.store_id.clone(),
             key: started.key(ObjectKind::Log),
