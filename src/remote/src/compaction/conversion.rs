@@ -201,10 +201,12 @@ impl Rewriter<'_> {
                     .contains(&signature)
                 {
                     continue;
-                } else if is_cut && is_moving || progress.skips(&span.entry) {
+                }
+                if is_cut && is_moving || progress.skips(&span.entry) {
                     fits = false;
                     continue;
-                } else if examined == MAX_EXAMINED_IN_A_RUN {
+                }
+                if examined == MAX_EXAMINED_IN_A_RUN {
                     return Ok(misfits);
                 }
                 examined += 1;
