@@ -129,6 +129,35 @@ async fn a_restore_and_a_salvage_bring_back_the_records_and_the_table() {
     }
 }
 
+/// A restore point keeps the faulty files in the bucket.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvage_takes_the_repaired_files() {
+    let mut broker = start(&[ON_REQUEST]).await;
+    let values = filled(&broker, "t", &[TIERED[0], TIERED[1], PARQUET], 1000).await;
+    wait_for_offset(&broker, "t", LATEST_TIERED, 989).await;
+    let paused = [("remote.log.copy.disable", "true")];
+    set(&broker, TOPIC_RESOURCE, "t", &paused).await;
+    take_point(&broker.http_address()).await;
+    let faulty = objects(&broker, "log");
+    for path in &faulty {
+        let mut bytes = std::fs::read(path).unwrap();
+        bytes[100] ^= 1;
+        std::fs::write(path, bytes).unwrap();
+    }
+    let report = scrub(&broker, "POST").await;
+    assert!(
+        report.faults.len() >= 8 && report.unrepaired() == 0,
+        "{report:#?}"
+    );
+    lose(&mut broker).await;
+    assert!(faulty.iter().all(|path| path.exists()));
+    std::fs::remove_dir_all(broker.path().join("remote/restore-points")).unwrap();
+    run(&broker.settings(), |_| {}).await.unwrap();
+    serve(&mut broker, "t").await;
+    assert!(read_all(&mut broker.client().await, "t", 0).await[..990] == values[..990]);
+    broker.stop().await;
+}
+
 /// A plain segment in its place would count against `retention.bytes`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repaired_file_does_not_grow() {

@@ -123,9 +123,12 @@ fn drop_other_versions(
     entry: &RemoteLogSegmentMetadata,
     segments: &mut Vec<RemoteLogSegmentMetadata>,
 ) {
-    // A repaired Parquet file has the upload number of the faulty one.
+    // A repaired Parquet file has the upload number of the faulty one, and a lower id.
     let rank = |id: strandline_types::RemoteLogSegmentId| {
-        (id.upload_number(), id.format().is_parquet().then_some(id))
+        (
+            id.upload_number(),
+            id.format().is_parquet().then_some(std::cmp::Reverse(id)),
+        )
     };
     let replaces = |new: &RemoteLogSegmentMetadata, old: &RemoteLogSegmentMetadata| {
         rank(new.id) > rank(old.id)

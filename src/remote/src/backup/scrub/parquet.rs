@@ -52,10 +52,8 @@ impl Step<'_> {
         let class = storage_class_of(&image, topic_id);
         let uploader = recovery.tier.uploader.with_storage_class(class);
         let inputs = std::slice::from_ref(entry);
-        // The file keeps its rank among the uploads: a salvage prefers later ones, and an upload in the
-        // current epoch would count as the end of an unclean election.
-        let id = RemoteLogSegmentId::numbered(entry.id.upload_number(), Uuid::new_v4());
-        let id = id.in_format(RemoteFormat::Parquet);
+        let id = id_of_repair(entry.id);
+        // An upload in the current epoch would count as the end of an unclean election.
         let writer = (leader.0, entry.leader_epoch);
         let started = output_of(inputs, id, writer, uploader.planned(bytes)).ok_or_else(no_copy)?;
         self.check_writable(&ObjectName {
@@ -151,6 +149,15 @@ impl Step<'_> {
         }
         Ok((scratch, bytes, Vec::from_iter(used).join(", ")))
     }
+}
+
+/// Has the upload number of the faulty file, and is a little lower. Of two files with one upload
+/// number, a salvage and a page's rebuild take the one with the lower id.
+fn id_of_repair(faulty: RemoteLogSegmentId) -> RemoteLogSegmentId {
+    let step = u64::from(Uuid::new_v4().as_fields().0) + 1;
+    let low = faulty.0.as_u64_pair().1.wrapping_sub(step);
+    RemoteLogSegmentId::numbered(faulty.upload_number(), Uuid::from_u64_pair(0, low))
+        .in_format(RemoteFormat::Parquet)
 }
 
 fn scan_of(scratch: &Scratch, bytes: u64) -> std::io::Result<TransactionScan> {
