@@ -116,6 +116,7 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
         &[
             ("retention.ms", "888000000"),
             ("max.message.bytes", "2000000"),
+            ("segment.bytes", "77000000"),
         ],
     )
     .await;
@@ -131,7 +132,13 @@ async fn records_groups_and_settings_move_and_the_promoted_topic_takes_new_produ
     becomes_equal(&from, &to, "u").await;
     shows(&http, "/mirrors/0/partitions", "2").await;
     let browser = crate::console::Browser::at(http.clone());
-    let settings = browser.ok("describe_settings", json!({"topic": "t"})).await;
+    // Settings are compared less often than partitions.
+    let settings = eventually("the mirror has the source's new settings", || async {
+        let settings = browser.ok("describe_settings", json!({"topic": "t"})).await;
+        let has_arrived = settings.to_string().contains(r#""value":"77000000""#);
+        has_arrived.then_some(settings)
+    })
+    .await;
     let value = |key: &str| {
         settings["settings"]
             .as_array()
