@@ -16,6 +16,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use strandline_node::runtime::descriptors;
+use strandline_node::runtime::stop::ANSWERS;
 use strandline_node::telemetry::disconnects::{Cause, Disconnect, Disconnects};
 use strandline_security::tls::ClientCertificate;
 use strandline_security::{Principal, Stream};
@@ -76,7 +77,7 @@ pub(super) struct HttpListener {
 }
 
 impl HttpListener {
-    /// Serves until `stop`, and then completes the requests that have begun.
+    /// Serves until `stop`, and then gives the requests that have begun [`ANSWERS`] to complete.
     pub async fn serve(self, router: Router, stop: CancellationToken) {
         let mut connections = JoinSet::new();
         loop {
@@ -169,7 +170,7 @@ async fn serve_connection(
         .is_none()
     {
         connection.as_mut().graceful_shutdown();
-        let _ = connection.await;
+        let _ = tokio::time::timeout(ANSWERS, connection).await;
     }
 }
 
