@@ -2,6 +2,8 @@
 //! `tests/run namespaces` has the cases that need root.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 use crate::node::{Node, eventually};
 
@@ -203,18 +205,15 @@ fn the_service_variables_of_kubernetes_are_skipped() {
 
 #[test]
 fn an_http_request_that_never_ends_causes_no_error_at_a_stop() {
-    use std::io::{Read, Write};
     let directory = tempfile::tempdir().unwrap();
     let (mut dev, [_, http]) =
         strandline_tests::BrokerProcess::dev(crate::node::BINARY, directory.path(), &[]);
-    let mut stream = std::net::TcpStream::connect(http).unwrap();
-    let head = "POST /console/api/list_topics HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
-        Content-Length: 100\r\nExpect: 100-continue\r\n\r\n";
-    stream.write_all(head.as_bytes()).unwrap();
-    // The broker waits for the body.
-    let mut status = [0; 12];
-    stream.read_exact(&mut status).unwrap();
-    assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 100");
+    let mut unfinished = TcpStream::connect(&http).unwrap();
+    unfinished.write_all(b"GET /livez HTTP/1.1\r\n").unwrap();
+    // A later request is served, so the broker has accepted the first.
+    let mut later = TcpStream::connect(&http).unwrap();
+    later.write_all(b"GET /livez HTTP/1.0\r\n\r\n").unwrap();
+    assert!(later.read_to_end(&mut Vec::new()).unwrap() > 0);
     assert!(dev.stop(strandline_tests::PATIENCE).unwrap().success());
     assert!(!dev.log().contains("did not stop"), "{}", dev.log());
 }
