@@ -161,6 +161,14 @@ impl FlushJournal {
         self.0.lock().clear()
     }
 
+    /// Flushes the file system beside commits. These then wait in [`FlushJournal::clear`] only for
+    /// the bytes that are written meanwhile.
+    #[doc(hidden)]
+    pub fn prepare_clear(&self) -> Result<(), LogError> {
+        let directory = self.0.lock().directory.clone();
+        FileSystem::watch(&directory).sync()
+    }
+
     /// The age of the oldest bytes that the files may have. A short turn leaves those of a longer one behind it.
     pub fn age(&self) -> Option<Duration> {
         self.0.lock().created.map(|created| created.elapsed())

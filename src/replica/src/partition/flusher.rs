@@ -192,7 +192,9 @@ impl Flusher {
     pub(super) fn expire_journal(&self, retention: Duration) {
         if self.journal.age().is_some_and(|age| age > retention) {
             // An error fails the directory.
-            let _ = self.disk.flush(|| self.journal.clone().clear());
+            if self.disk.write(|| self.journal.prepare_clear()).is_ok() {
+                let _ = self.disk.flush(|| self.journal.clone().clear());
+            }
         }
     }
 
