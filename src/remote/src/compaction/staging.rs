@@ -137,9 +137,7 @@ async fn download(
             };
             tier.governor.pass(Way::FromBucket, bytes.len()).await;
             if let Some(within) = offset.checked_sub(range.start) {
-                let bytes = bytes.clone();
-                let write = move |file: &File| file.write_all_at(&bytes, position + within);
-                block_in_place(|| scratch.with_file(write))?;
+                block_in_place(|| scratch.write_at(bytes.clone(), position + within))?;
             }
             offset += bytes.len() as u64;
         }

@@ -10,12 +10,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use bytes::Bytes;
 use strandline_log::freeing::free_scratch;
 use strandline_replica::partition::PartitionManager;
 use strandline_types::sync::Mutex;
@@ -56,11 +58,6 @@ impl ScratchUse {
         }
     }
 
-    /// The files of a merge are small, and repairs are rare.
-    fn is_flushed_in_steps(self) -> bool {
-        matches!(self, Self::Compaction | Self::Conversion)
-    }
-
     /// Removes the files that a crash has left.
     pub fn clean_up(self, partitions: &PartitionManager) {
         for directory in &partitions.log_dirs.dirs {
@@ -76,8 +73,7 @@ impl ScratchUse {
 struct OpenFile {
     path: PathBuf,
     file: File,
-    /// `None` if the file is never flushed.
-    unflushed_bytes: Option<AtomicU64>,
+    unflushed_bytes: AtomicU64,
 }
 
 impl OpenFile {
@@ -93,7 +89,7 @@ impl OpenFile {
             Ok(file) => Ok(Self {
                 path,
                 file,
-                unflushed_bytes: purpose.is_flushed_in_steps().then(AtomicU64::default),
+                unflushed_bytes: AtomicU64::default(),
             }),
             Err(error) => {
                 OPEN_PATHS.lock().remove(&path);
@@ -104,14 +100,18 @@ impl OpenFile {
 
     fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let written = (&self.file).write(bytes)?;
-        if let Some(unflushed) = &self.unflushed_bytes
-            && unflushed.fetch_add(written as u64, Ordering::Relaxed) + written as u64
-                >= FLUSH_STEP_BYTES
-        {
-            unflushed.store(0, Ordering::Relaxed);
+        self.flush_step(written)?;
+        Ok(written)
+    }
+
+    fn flush_step(&self, written: usize) -> io::Result<()> {
+        let written = written as u64;
+        let before = self.unflushed_bytes.fetch_add(written, Ordering::Relaxed);
+        if before + written >= FLUSH_STEP_BYTES {
+            self.unflushed_bytes.store(0, Ordering::Relaxed);
             self.file.sync_data()?;
         }
-        Ok(written)
+        Ok(())
     }
 }
 
@@ -120,9 +120,7 @@ impl Drop for OpenFile {
         // The next use replaces a file that stays.
         let _ = std::fs::remove_file(&self.path);
         OPEN_PATHS.lock().remove(&self.path);
-        if self.unflushed_bytes.is_some()
-            && let Ok(file) = self.file.try_clone()
-        {
+        if let Ok(file) = self.file.try_clone() {
             free_scratch(file);
         }
     }
@@ -223,6 +221,14 @@ impl Scratch {
         let open = self.open.clone().filter(|_| !self.directory.is_hung());
         let open = open.ok_or_else(hang_error)?;
         self.directory.run(move || work(&open))
+    }
+
+    /// Writes into space that is reserved already. Blocks as [`Self::with_file`] does.
+    pub(crate) fn write_at(&self, bytes: Bytes, position: u64) -> io::Result<()> {
+        self.with_open(move |open| {
+            open.file.write_all_at(&bytes, position)?;
+            open.flush_step(bytes.len())
+        })
     }
 
     /// Writes into space that is reserved already.
