@@ -19,7 +19,7 @@ use strandline_replica::peer::{PeerError, PeerRequest};
 use strandline_tiering::machine::StoreWarnings;
 use strandline_tiering::remote_copies::{ReadFault, read_one_byte};
 use strandline_tiering::restore_point::ObjectError;
-use strandline_tiering::store::{Caller, Failing, Failure, RemoteStore};
+use strandline_tiering::store::{Caller, Failing, Failure, RemoteStore, StoreHealth};
 use strandline_types::{BrokerId, ObjectKey, ObjectName, parse_bundle_key};
 
 use crate::{OutageTolerance, Tier};
@@ -145,6 +145,12 @@ fn lasting_read_failure(store: &RemoteStore) -> Option<Failure> {
     Some(failing.last)
 }
 
+fn write_fault(health: &StoreHealth) -> Option<String> {
+    let failing = health.failing_writes.filter(is_lasting)?;
+    let seconds = failing.since.elapsed().as_secs();
+    Some(format!("the store {} (for {seconds} s)", failing.last))
+}
+
 /// Whether an object should exist. A read that races with retention or a merge misses one that should not.
 fn is_needed(image: &ClusterImage, pins: &Pins<'_>, store_id: Option<&str>, key: &str) -> bool {
     let Some(parsed) = ObjectKey::parse(key) else {
@@ -249,12 +255,6 @@ impl Tier {
             let failure = store.failure_of_objects()?;
             Some(format!("the store {failure} for some objects"))
         });
-        let health = store.health();
-        let other_fault = || {
-            let failing = health.failing.filter(is_lasting)?;
-            let seconds = failing.since.elapsed().as_secs();
-            Some(format!("the store {} (for {seconds} s)", failing.last))
-        };
         let obstacle = || {
             let is_intended = image.recovery().is_read_only();
             let reason = store.obstacle().filter(|_| !is_intended)?;
@@ -263,7 +263,31 @@ impl Tier {
         StoreCheck {
             store: store.place().to_owned(),
             reads_fail: read_fault.is_some(),
-            fault: read_fault.or_else(other_fault).or_else(obstacle),
+            fault: read_fault
+                .or_else(|| write_fault(&store.health()))
+                .or_else(obstacle),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_that_times_out_after_the_check_is_no_fault_of_the_writes() {
+        let hung = Some(Failing {
+            since: Instant::now(),
+            failures: 1,
+            last: Failure::Hung,
+        });
+        let mut health = StoreHealth {
+            failing_reads: hung,
+            ..StoreHealth::default()
+        };
+        assert_eq!(write_fault(&health), None);
+        health.failing_writes = hung;
+        let fault = write_fault(&health).unwrap();
+        assert!(fault.starts_with("the store does not respond"), "{fault}");
     }
 }

@@ -19,15 +19,12 @@ const LIFETIME: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct StoreHealth {
-    /// Of reads or writes, whichever have failed for longer. `None` while both work.
-    pub failing: Option<Failing>,
     pub failing_reads: Option<Failing>,
+    pub failing_writes: Option<Failing>,
     /// The store has denied a read and served none since, or the same with a write. A denied read
     /// of a segment object counts until the same request succeeds.
     pub has_denied: bool,
-    /// The store has reported that the bucket, or one of `missing_keys`, does not exist.
-    pub has_missed_object: bool,
-    /// Ends with the next success.
+    /// The store has reported that the bucket does not exist. Ends with the next success.
     pub lacks_bucket: bool,
     /// The last segment objects that a read has not found, and no request has found or written
     /// since. Each key is relative to the prefix.
@@ -184,18 +181,16 @@ impl HealthTracker {
 
     pub fn health(&self, now: Instant) -> StoreHealth {
         let failing = |health: &AccessHealth| health.failing.map(|(failing, _)| failing);
-        let both = [failing(&self.reads), failing(&self.writes)];
         let missing = self.missing_keys.iter();
         let missing = missing.filter(|(_, at)| now.duration_since(*at) < LIFETIME);
         let missing_keys: Vec<_> = missing.map(|(key, _)| key.clone()).collect();
         let denied = self.denied_reads.front();
         let has_denied_segment = denied.is_some_and(|(_, at)| now.duration_since(*at) < LIFETIME);
         StoreHealth {
-            failing: both.into_iter().flatten().min_by_key(|one| one.since),
             failing_reads: failing(&self.reads),
+            failing_writes: failing(&self.writes),
             has_denied: self.reads.has_denied || self.writes.has_denied || has_denied_segment,
             lacks_bucket: self.lacks_bucket,
-            has_missed_object: self.lacks_bucket || !missing_keys.is_empty(),
             missing_keys,
         }
     }

@@ -361,10 +361,9 @@ async fn a_denial_and_a_missing_object_stay_visible_through_an_outage() {
         last: Failure::Throttled,
     });
     let mut expected = StoreHealth {
-        failing,
         failing_reads: failing,
+        failing_writes: None,
         has_denied: true,
-        has_missed_object: true,
         lacks_bucket: false,
         missing_keys: vec![key.clone()],
     };
@@ -372,7 +371,6 @@ async fn a_denial_and_a_missing_object_stay_visible_through_an_outage() {
 
     sleep(20 * SECOND).await;
     store.send(caller, Method::PUT, "x").await.unwrap();
-    expected.failing = None;
     expected.failing_reads = None;
     assert_eq!(store.health(), expected);
     store.get(caller, "x").await.unwrap();
@@ -407,7 +405,10 @@ async fn rejected_uploads_are_failures_and_rejected_probes_are_not() {
         assert_eq!(put("probe/1").await, status);
         assert_eq!(store.health(), StoreHealth::default());
         assert_eq!(put(&key).await, status);
-        assert_eq!(store.health().failing.unwrap().last, Failure::Rejected);
+        assert_eq!(
+            store.health().failing_writes.unwrap().last,
+            Failure::Rejected
+        );
         store.heal();
         put(&key).await;
         assert_eq!(store.health(), StoreHealth::default());
@@ -428,7 +429,7 @@ async fn the_next_multipart_upload_does_not_end_the_rejection_of_completions() {
         send(Method::PUT, "partNumber=1&uploadId=u").await;
         store.fail("", 400);
         send(Method::POST, "uploadId=u").await;
-        assert_eq!(store.health().failing.unwrap().failures, attempt);
+        assert_eq!(store.health().failing_writes.unwrap().failures, attempt);
     }
     store.heal();
     send(Method::POST, "uploadId=u").await;
