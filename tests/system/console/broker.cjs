@@ -28,6 +28,7 @@ class Broker {
     this.process.kill("SIGKILL");
     await this.exited;
     fs.rmSync(this.directory, { recursive: true, force: true });
+    expect(this.output).not.toContain("panicked at");
   }
 
   /** `words` is split at spaces, unless it is an array. */

@@ -23,10 +23,14 @@ async function freePorts(count) {
 async function launch(command, words, url, env) {
   const child = spawn(command, words, { env: { ...process.env, ...env } });
   let output = "";
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (text) => (output = (output + text).slice(-4000)));
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (text) => (output += text));
   const exited = once(child, "exit");
-  const stop = () => child.kill(command === "nginx" ? "SIGTERM" : "SIGKILL") && exited;
-  const state = async () => ((await fetch(url).catch(() => null))?.ok ? "ready" : output);
+  const stop = async () => {
+    child.kill(command === "nginx" ? "SIGTERM" : "SIGKILL");
+    await exited;
+    expect(output).not.toContain("panicked at");
+  };
+  const state = async () => ((await fetch(url).catch(() => null))?.ok ? "ready" : output.slice(-4000));
   try {
     await expect.poll(state, { timeout: 120_000 }).toBe("ready");
   } catch (error) {
