@@ -92,7 +92,8 @@ pub fn levels() -> impl Iterator<Item = (i16, &'static str)> {
         (
             LEVEL_5,
             "producer ids that no other cluster has, links that exclude names and move groups, \
-             gaps and repairs of mirrors, leases for stops, recycled segment files, Parquet segments",
+             gaps and repairs of mirrors, leases for stops, recycled segment files, the schema registry, \
+             Parquet segments, the settings of Kafka 4.4",
         ),
     ])
 }
