@@ -1,17 +1,10 @@
 //! Variable-length integers, as Kafka, Avro and Thrift write them.
 
+pub(crate) use strandline_wire::batch::put_unsigned;
+
 use crate::BlockError;
 
 const MAX_BYTES: usize = 10;
-
-#[inline]
-pub(crate) fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
 
 #[inline]
 fn zigzag(value: i64) -> u64 {

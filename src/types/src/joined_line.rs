@@ -16,7 +16,8 @@ const FREE_TEXT_ENDS: [&str; 9] = [
     "match",
 ];
 /// The words of a listener's security protocol.
-const PROTOCOL_WORDS: [&str; 3] = ["plaintext", "ssl", "sasl"];
+#[doc(hidden)]
+pub const PROTOCOL_WORDS: [&str; 3] = ["plaintext", "ssl", "sasl"];
 
 /// Whether `line` sets a property instead of continuing `before`, the logical line of `key` so far.
 pub(crate) fn is_another_property(key: &str, before: &str, line: &str) -> bool {

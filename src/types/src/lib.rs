@@ -41,6 +41,8 @@ pub use ids::{
 pub use internal_topic::{
     OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic,
 };
+#[doc(hidden)]
+pub use joined_line::PROTOCOL_WORDS;
 pub use log_window::{AdmittedLine, LogWindow, SharedLogWindow};
 pub use moment::{MonotonicMs, Now};
 #[doc(hidden)]
@@ -48,11 +50,11 @@ pub use mutant::is_named_mutant;
 pub use mutant::{Mutant, is_mutant};
 pub use piece::{FileRange, Piece};
 pub use prefix::{Generation, NewGeneration, PrefixChange, PrefixHistory, PrefixView};
-#[doc(hidden)]
-pub use properties::parse_settings;
 pub use properties::{
     PropertiesError, escape_property, is_utf16, parse_properties, property_warning,
 };
+#[doc(hidden)]
+pub use properties::{is_continued, parse_settings};
 pub use record_age::{is_expired, newest_record_ms};
 #[doc(hidden)]
 pub use remote::RemoteFormat;

@@ -229,7 +229,8 @@ fn check_text(line: &str) -> Result<(), String> {
 }
 
 /// An odd number of backslashes at the end of a line.
-fn is_continued(line: &str) -> bool {
+#[doc(hidden)]
+pub fn is_continued(line: &str) -> bool {
     line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1
 }
 

@@ -83,12 +83,6 @@ class Peer:
                 return f"<id of {name}>"
         return None
 
-    def learn_topics(self):
-        """Asks for all topics and their ids."""
-        answer = self.call(3, 12, {"Topics": None})
-        for topic in answer["Topics"]:
-            self.topics[topic["Name"]] = topic["TopicId"]
-
 
 class TopicId:
     """The id of a topic, whatever it is at a broker."""

@@ -26,9 +26,7 @@ use strandline_metadata::config::keys;
 use strandline_node::Node;
 use strandline_node::limits::fair_slots::{FairSlots, KeyedSlots};
 use strandline_node::limits::pool::{PoolUnit, PoolUsage};
-use strandline_node::security::peer::Peer;
 use strandline_registry::{RegistryError, Response};
-use strandline_security::Principal;
 
 use self::replay::Replay;
 pub use self::replay::follow_schemas;
@@ -170,13 +168,4 @@ impl SchemaRegistry {
 
 fn max_bytes(node: &Node) -> usize {
     usize::try_from(node.config().number_of(MEMORY)).unwrap_or(0)
-}
-
-/// Anonymous users differ by their addresses.
-fn user_of(peer: &Peer) -> String {
-    if peer.principal == Principal::anonymous() {
-        peer.host.to_string()
-    } else {
-        peer.principal.to_string()
-    }
 }

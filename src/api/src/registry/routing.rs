@@ -11,7 +11,7 @@ use strandline_registry::{RegistryError, Request, Response};
 use strandline_types::BrokerId;
 use tokio::time::Instant;
 
-use super::{Outcome, RegistryRequest, user_of};
+use super::{Outcome, RegistryRequest};
 use crate::RequestHandler;
 use crate::forwarding::Undelivered;
 
@@ -90,7 +90,7 @@ impl RequestHandler {
         } else {
             &self.0.registry().light_requests
         };
-        let taken = tokio::time::timeout_at(deadline, slots.take(user_of(peer))).await;
+        let taken = tokio::time::timeout_at(deadline, slots.take(peer.user())).await;
         taken
             .map(Some)
             .map_err(|_| RegistryError::unavailable("earlier requests are still waiting"))

@@ -14,7 +14,7 @@ use strandline_types::acl::AclOperation;
 use strandline_wire::ApiKey;
 
 use super::replay::{Leadership, catch_up};
-use super::{Outcome, RegistryRequest, max_bytes, ownership, user_of, writing};
+use super::{Outcome, RegistryRequest, max_bytes, ownership, writing};
 use crate::access::Rights;
 use crate::{Call, RequestHandler};
 
@@ -80,7 +80,7 @@ async fn serve_api(
     request: Request,
 ) -> Result<Response, Outcome> {
     let request = Arc::new(request);
-    let user = user_of(peer);
+    let user = peer.user();
     let _turn = match request.extended_subject().filter(|_| change_name.is_some()) {
         Some(subject) => call.services.registry().subjects.take(subject).await,
         None => None,

@@ -8,7 +8,6 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use strandline_metadata::{ClusterImage, TopicImage};
 use strandline_node::security::Event;
 use strandline_node::security::peer::Peer;
-use strandline_security::Principal;
 use strandline_security::authorizer::Rule;
 use strandline_security::authorizer::{Requester, Resource};
 use strandline_types::BrokerId;
@@ -31,15 +30,6 @@ pub(crate) struct UserClient {
 }
 
 impl UserClient {
-    /// The name by which limits are shared. Anonymous users differ by their addresses.
-    pub fn user(&self) -> String {
-        if self.peer.principal == Principal::anonymous() {
-            self.peer.host.to_string()
-        } else {
-            self.peer.principal.to_string()
-        }
-    }
-
     pub(super) fn services(&self) -> &Services {
         self.handler.services()
     }

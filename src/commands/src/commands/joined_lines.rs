@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use strandline_metadata::config::{ConfigDef, broker_or_listener_def};
+use strandline_types::{PROTOCOL_WORDS, is_continued};
 
 /// Stands for a value that a report must not show.
 pub(super) const HIDDEN: &str = "[hidden]";
 const SEPARATORS: [char; 5] = ['=', ':', ' ', '\t', '\u{c}'];
-/// The words of a list of listeners' protocols.
-const PROTOCOL_WORDS: [&str; 3] = ["plaintext", "ssl", "sasl"];
 
 /// All text is in lower case.
 #[derive(Default)]
@@ -103,10 +102,6 @@ impl JoinedLines {
 fn is_hidden_anyway(first_line: &str) -> bool {
     let key = first_line.split(SEPARATORS).next().unwrap_or_default();
     key.ends_with("jaas.config") || broker_or_listener_def(key).is_some_and(ConfigDef::is_sensitive)
-}
-
-fn is_continued(line: &str) -> bool {
-    line.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1
 }
 
 /// The key with its first separator, and the rest. The line may be a comment.

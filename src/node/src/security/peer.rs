@@ -56,6 +56,16 @@ struct Requests {
 }
 
 impl Peer {
+    /// The name by which limits are shared. Anonymous users differ by their addresses.
+    #[doc(hidden)]
+    pub fn user(&self) -> String {
+        if self.principal == Principal::anonymous() {
+            self.host.to_string()
+        } else {
+            self.principal.to_string()
+        }
+    }
+
     pub fn new(host: Arc<str>, listener: Arc<str>) -> Self {
         static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
         let connection = Connection {

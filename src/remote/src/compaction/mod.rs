@@ -135,14 +135,9 @@ impl<'a> Rewriter<'a> {
         &self,
         inputs: &[RemoteLogSegmentMetadata],
     ) -> Result<(), RemoteLogError> {
-        for entry in self.log().readable() {
-            let offsets = entry.base_offset..entry.end_offset;
-            let mut starts = inputs.iter().map(|input| input.base_offset);
-            if entry.page().is_some() && starts.any(|start| offsets.contains(&start)) {
-                let segments = self.manager.tier.page(entry).await?.left(entry).to_vec();
-                self.commit(TierAction::ExpandPage(entry.clone(), segments))
-                    .await?;
-            }
+        let log = self.log();
+        for action in self.manager.tier.page_expansions(&log, inputs).await? {
+            self.commit(action).await?;
         }
         Ok(())
     }

@@ -211,7 +211,9 @@ fn put_varlong(out: &mut Vec<u8>, value: i64) {
     put_unsigned(out, ((value << 1) ^ (value >> 63)) as u64);
 }
 
-fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
+#[doc(hidden)]
+#[inline]
+pub fn put_unsigned(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;

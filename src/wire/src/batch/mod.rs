@@ -14,6 +14,8 @@ mod varint;
 #[cfg(test)]
 mod walk_tests;
 
+#[doc(hidden)]
+pub use builder::put_unsigned;
 pub use builder::{BatchBuilder, RecordToWrite};
 pub use compacted::{Compacted, DeleteHorizon, compacted, compacted_with, emptied, placeholder};
 pub use faults::{FaultReason, MAX_LISTED_FAULT_BYTES, RecordFault, RecordFaults};

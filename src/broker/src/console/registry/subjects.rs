@@ -131,7 +131,7 @@ fn topic_name(subject: &str) -> &str {
 
 impl UserClient {
     async fn reader(&self) -> Result<Option<Reader>, ConsoleError> {
-        let slot = READERS.take(self.user()).await;
+        let slot = READERS.take(self.peer.user()).await;
         let client = self.clone();
         let opening = tokio::task::spawn_blocking(move || {
             Ok::<_, LookupError>(

@@ -83,7 +83,8 @@ impl UserClient {
         };
         let bytes = tokio::time::timeout(RECORD_TIMEOUT, fetching).await;
         let bytes = bytes.map_err(|_| unavailable("the record was not read in time".into()))??;
-        let permit = tokio::time::timeout(RECORD_TIMEOUT, super::SEARCHES.take(self.user())).await;
+        let permit =
+            tokio::time::timeout(RECORD_TIMEOUT, super::SEARCHES.take(self.peer.user())).await;
         let permit = permit.map_err(|_| unavailable("too many searches are running".into()))?;
         let finding = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -122,7 +122,8 @@ impl UserClient {
                 "the time budget ended while the search waited for {what}"
             ))
         };
-        let permit = tokio::time::timeout(scanner.time_left(), SEARCHES.take(self.user())).await;
+        let permit =
+            tokio::time::timeout(scanner.time_left(), SEARCHES.take(self.peer.user())).await;
         let mut permit = permit.map_err(|_| late("other searches"))?;
 
         let partitions = partitions_of(&topic, search.partition)?;

@@ -69,16 +69,9 @@ impl Step<'_> {
         let upload = Box::pin(upload);
         let mut output =
             unless_hung(&recovery.partitions, scratch.log_dir(), upload.map(Ok)).await??;
-        let mut actions = Vec::new();
-        let current = recovery.image();
-        let log = current.remote_log(entry.partition);
-        let pages = log.into_iter().flat_map(|log| log.readable());
-        for page in pages.filter(|one| one.page().is_some()) {
-            if (page.base_offset..page.end_offset).contains(&entry.base_offset) {
-                let segments = recovery.tier.page(page).await?.left(page).to_vec();
-                actions.push(TierAction::ExpandPage(page.clone(), segments));
-            }
-        }
+        let log = recovery.image().remote_state(entry.partition).cloned();
+        let log = log.unwrap_or_default();
+        let mut actions = recovery.tier.page_expansions(&log, inputs).await?;
         output.broker_id = UNKNOWN_UPLOADER;
         actions.push(TierAction::Replace(Replacement::of(inputs, output)));
         for action in actions {

@@ -152,7 +152,7 @@ impl Visit<'_> {
                 "this broker is decommissioned; open the console of another one".into(),
             ));
         }
-        let slot = self.state.operations.try_take(client.user());
+        let slot = self.state.operations.try_take(client.peer.user());
         let _slot = slot.ok_or_else(|| {
             ConsoleError::Unavailable("the console has too many requests in flight".into())
         })?;
