@@ -11,8 +11,11 @@ const BROKER_RESOURCE: i8 = 4;
 #[tokio::test(flavor = "multi_thread")]
 async fn no_producer_waits_while_an_expiry_flushes_the_files_of_others() {
     with_flush_shim(Box::pin(async {
-        let (mut broker, mut bystander) =
-            broker_with_bystander(&[("log.retention.check.interval.ms", "50")]).await;
+        let checks = [
+            ("log.retention.check.interval.ms", "50"),
+            ("log.retention.ms", "-1"),
+        ];
+        let (mut broker, mut bystander) = broker_with_bystander(&checks).await;
         let journal = [2, 3].map(|turn| broker.path().join(format!("log/flush-journal-{turn}")));
         let has_journal = || journal.iter().any(|file| file.exists());
         bystander.work().await;

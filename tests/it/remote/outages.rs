@@ -12,6 +12,11 @@ use crate::expected_errors::{allow_failing_store, allow_full_directory, allow_lo
 use crate::{TIERED, fetch_until_result, offloaded, produce, read_all, run_tool, topic_id};
 
 const DURING_OUTAGE: (&str, &str) = ("strandline.log.dir.eviction.during.outage", "true");
+/// A busy machine must not fence a broker, because the tests' clients keep their leader.
+const STEADY_LEADERS: [(&str, &str); 2] = [
+    ("strandline.broker.silence.timeout.ms", "0"),
+    ("broker.session.timeout.ms", "120000"),
+];
 const FULL: &str = "9000000000000000";
 const TOLERANCE: &str = "strandline_log_dir_outage_tolerance_seconds";
 const UNCONFIRMED: &str = "strandline_log_evicted_unconfirmed_bytes_total";
@@ -30,8 +35,9 @@ impl Site {
         allow_failing_store();
         let s3 = S3Server::start().await;
         let endpoint = s3.endpoint();
+        let properties = [&STEADY_LEADERS, properties].concat();
         let cluster =
-            TestCluster::start(3, &TestBroker::s3_properties(&endpoint, properties)).await;
+            TestCluster::start(3, &TestBroker::s3_properties(&endpoint, &properties)).await;
         let leader = cluster.create_in_sync("t", &TIERED[..2]).await;
         let written = produce(&mut cluster.client(leader).await, "t", 1000, 200).await;
         eventually("the uploads are committed", || async {
@@ -455,16 +461,33 @@ async fn the_status_shows_hanging_reads_of_objects_that_it_does_not_test() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_status_shows_reads_that_fail_although_the_store_responds() {
-    let faults = [
-        Fault::StallBody,
-        Fault::DropAfter,
-        Fault::TruncateBody,
-        Fault::FlipBit,
-        Fault::Error(404, "NoSuchKey"),
-        Fault::Error(400, "InvalidRequest"),
-    ];
-    futures::future::join_all(faults.map(expect_report_of_single_objects)).await;
+async fn the_status_shows_responses_that_stall() {
+    expect_report_of_single_objects(Fault::StallBody).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_responses_without_their_bodies() {
+    expect_report_of_single_objects(Fault::DropAfter).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_truncated_responses() {
+    expect_report_of_single_objects(Fault::TruncateBody).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_corrupt_responses() {
+    expect_report_of_single_objects(Fault::FlipBit).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_a_missing_object_that_a_consumer_needs() {
+    expect_report_of_single_objects(Fault::Error(404, "NoSuchKey")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_shows_rejected_reads() {
+    expect_report_of_single_objects(Fault::Error(400, "InvalidRequest")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
