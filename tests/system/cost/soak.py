@@ -1,5 +1,7 @@
 """An accelerated soak on three nodes: topics, producers and groups come and go, and every resource must level off.
 
+Every feature is on. A slow disk, a slow store and an offending client take turns, and a bystander must keep working.
+
 The heap is judged by `strandline_heap_bytes`. Caches and buffers may still be filling. The other pools and the rest must be flat.
 
 Usage: soak.py DIRECTORY      # for MINUTES (60)
@@ -14,11 +16,14 @@ import time
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
+import soak_bystander
 from cluster import CLIENT, INTERVAL, Cluster, main, measured
-from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from machine import STRANDLINE, Machine, Node, sh
 from proxy import Proxy
+from soak_disturbances import HISTORY, Disturbances
+from soak_warnings import judge_warnings
 
 SOURCE = "127.0.0.1:9094"
 PROPERTIES = f"""
@@ -31,12 +36,10 @@ strandline.remote.cache.retention.ms=60000
 strandline.remote.scrub.interval.ms=60000
 remote.log.manager.task.interval.ms=1000
 log.retention.check.interval.ms=1000
-log.segment.delete.delay.ms=1000
 log.cleaner.backoff.ms=1000
 log.cleaner.delete.retention.ms=10000
 log.cleaner.max.compaction.lag.ms=20000
 producer.id.expiration.ms=30000
-producer.id.expiration.check.interval.ms=5000
 transactional.id.expiration.ms=30000
 transaction.remove.expired.transaction.cleanup.interval.ms=5000
 offsets.retention.minutes=1
@@ -46,9 +49,16 @@ share.coordinator.state.topic.num.partitions=1
 broker.rack=zoneNODE
 strandline.relay.min.bytes.per.second=0
 strandline.link.old.bootstrap.servers={SOURCE}
+strandline.registry.listener=127.0.0.1:968NODE
+strandline.table.interval.ms=5000
+strandline.table.file.retention.ms=30000
+strandline.log.dir.journal.retention.ms=60000
+{soak_bystander.PROPERTIES}
 """
 TIERED = {"remote.storage.enable": "true", "segment.ms": "5000", "local.retention.ms": "5000", "retention.ms": "60000"}
-KINDS = [TIERED, {**TIERED, "cleanup.policy": "compact"}, {"segment.ms": "5000", "retention.ms": "30000"}]
+PARQUET = {**TIERED, "strandline.remote.format": "parquet"}
+KINDS = [TIERED, {**TIERED, "cleanup.policy": "compact"}, {"segment.ms": "5000", "retention.ms": "30000"}, PARQUET]
+SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "item", "type": "string"}]}
 TOPICS = 20
 SECONDS = 2
 # The last quarter may exceed the higher of the two before it by this factor. The first one is the warm-up.
@@ -65,12 +75,13 @@ FEATURES = {
     "the relay": 'strandline_relay_bytes_total{topic="relayed",path="relay',
     "the link": "strandline_link_copied_bytes_total",
     "the log cleaner": "strandline_log_cleaner_rounds_total",
+    "Parquet files": "strandline_remote_parquet_output_bytes_total",
 }
 Sample = dict[str, float]
 
 
-def http(node: Node, path: str, body: dict[str, object] | None = None) -> str:
-    url = f"http://127.0.0.1:{9640 + node.number}{path}"
+def http(node: Node, path: str, body: dict[str, object] | None = None, first_port: int = 9640) -> str:
+    url = f"http://127.0.0.1:{first_port + node.number}{path}"
     request = Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
     return build_opener(ProxyHandler({})).open(request, timeout=60).read().decode()
 
@@ -97,12 +108,19 @@ def use(cluster: Cluster, topic: str, number: int) -> None:
     consumer.close()
 
 
+def register(node: Node) -> int:
+    """Returns the id of `SCHEMA`."""
+    return json.loads(http(node, "/subjects/orders-value/versions", {"schema": json.dumps(SCHEMA)}, 9680))["id"]
+
+
 class LastingClients:
-    """Producers for the relay and for the link's source, and a member of a share group."""
+    """Producers for the relay, a table and the link's source, and a member of a share group that rejects some records."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.producers = {"relayed": Producer(cluster.client), "mirrored": Producer({**CLIENT, "bootstrap.servers": SOURCE})}
-        self.member = ShareConsumer({**cluster.client, "group.id": "queue"})
+        self.orders, self.order = Producer(cluster.client), b"\0" + register(cluster.first).to_bytes(4) + b"\6tea"
+        cluster.tool("kafka-configs", "--alter --group queue --add-config errors.deadletterqueue.topic.name=dlq.queue")
+        self.member = ShareConsumer({**cluster.client, "group.id": "queue", "share.acknowledgement.mode": "explicit"})
         self.member.subscribe(["lasting2"])
         self.shared_records = 0
 
@@ -111,14 +129,24 @@ class LastingClients:
             for partition in range(3):
                 producer.produce(topic, os.urandom(20_000), partition=partition)
             producer.poll(0)
-        self.shared_records += sum(message.error() is None for message in self.member.poll(0.1))
+        for number in range(30):
+            self.orders.produce("orders", self.order, partition=number % 3)
+        self.orders.poll(0)
+        for message in self.member.poll(0.1):
+            if message.error() is None:
+                self.shared_records += 1
+                self.member.acknowledge(message, AcknowledgeType.ACCEPT if self.shared_records % 10 else AcknowledgeType.REJECT)
 
 
-def operate(node: Node) -> None:
-    """The requests of an operator and of the console."""
-    for path in ["/tier/status", "/tier/usage", "/cluster/status", "/links"]:
+def operate(cluster: Cluster, node: Node) -> Sample:
+    """The requests of an operator, the console, a serializer and a query engine. Returns the progress that they show."""
+    for path in ["/tier/status", "/tier/usage", "/cluster/status", "/links", "/iceberg/v1/namespaces/kafka/tables"]:
         http(node, path)
     http(node, "/console/api/search", {"topic": "lasting0", "direction": "forward", "limit": 10, "max_bytes": 1 << 20, "max_seconds": 10})
+    assert register(node) == 1
+    tables = [status["table"] for status in json.loads(http(node, "/tier/tables")) if status["topic"] == "orders" and status["table"]]
+    rows = sum(sum(table["end_offsets"].values()) for table in tables)
+    return {"the table": rows, "dead letters": sum(cluster.offsets("dlq.queue", "latest"))}
 
 
 def sample(cluster: Cluster, proxy: Proxy) -> tuple[Sample, Sample, Sample]:
@@ -160,10 +188,11 @@ def judge(samples: list[tuple[Sample, Sample, Sample]]) -> None:
 
 
 def soak(machine: Machine) -> None:
-    proxy, samples = Proxy(), []
+    proxy, samples, minutes = Proxy(), [], float(os.environ.get("MINUTES", "60"))
+    disturbances = Disturbances(machine, proxy)
     source = machine.node(4, "log.retention.check.interval.ms=1000", host="127.0.0.1", voters=(4,)).start()
     source.create_topic("mirrored", "--partitions 3 --config segment.ms=5000 --config retention.ms=60000")
-    cluster = proxy.cluster(machine, 3, PROPERTIES)
+    cluster = proxy.cluster(machine, 3, PROPERTIES, disturbances.node_setup)
     admin = AdminClient(cluster.client)
 
     def create(topic: str, config: dict[str, str]) -> None:
@@ -172,24 +201,39 @@ def soak(machine: Machine) -> None:
     for number, kind in enumerate(KINDS):
         create(f"lasting{number}", kind)
     create("relayed", {**TIERED, "strandline.relay.enable": "true"})
+    create("orders", {**PARQUET, "strandline.table.json": "true"})
+    create("dlq.queue", {**TIERED, "errors.deadletterqueue.group.enable": "true"})
+    cluster.first.offload(HISTORY, 3)
     sh(f"{STRANDLINE} link create old --topics mirrored --http 127.0.0.1:9641")
+    bystander = soak_bystander.Bystander(machine, cluster)
     lasting, began = LastingClients(cluster), time.monotonic()
-    for number in itertools.takewhile(lambda _: time.monotonic() < began + 60 * float(os.environ.get("MINUTES", "60")), itertools.count()):
+    # Each quarter has the same disturbances.
+    disturbances.start(4 * max(1, round(minutes / 20)), 60 * minutes)
+    for number in itertools.takewhile(lambda _: time.monotonic() < began + 60 * minutes, itertools.count()):
         # A late round is not made up for. Resources follow the load, so a faster last quarter would look like a leak.
         round_ends = time.monotonic() + SECONDS
-        create(f"t{number}", KINDS[number % 3])
+        create(f"t{number}", KINDS[number % len(KINDS)])
         use(cluster, f"t{number}", number)
         lasting.work()
         if number >= TOPICS:
             admin.delete_topics([f"t{number - TOPICS}"])[f"t{number - TOPICS}"].result()
         if number % 5 == 4:
-            operate(cluster.nodes[number % 3])
+            bystander.require_running()
+            progress = operate(cluster, cluster.nodes[number % 3])
             flat, pools, work = sample(cluster, proxy)
-            samples.append((flat, pools, work | {"the share group": lasting.shared_records}))
+            samples.append((flat, pools, work | progress | {"the share group": lasting.shared_records}))
             print(f"{time.monotonic() - began:.0f} s", flat, {name: value for name, value in pools.items() if value >= 1}, flush=True)
         time.sleep(max(0, round_ends - time.monotonic()))
     measured(f"{number + 1} topics, producers and groups; the medians of each quarter:")
-    judge(samples)
+    disturbances.finish()
+    failures = []
+    for check in [lambda: judge(samples), lambda: bystander.judge(disturbances.at), lambda: judge_warnings(cluster, minutes)]:
+        try:
+            check()
+        except AssertionError as failure:
+            failures.append(failure)
+    if failures:
+        raise ExceptionGroup("the soak has failed", failures)
 
 
 main(soak)
