@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use crate::file_systems::FileSystem;
 use crate::write_buffer::before_flush;
 
 /// The alignment of positions, lengths and memory that direct I/O accepts on common disks.
@@ -97,6 +98,22 @@ fn aligned(buffer: &mut Vec<u8>, length: usize) -> &mut [u8] {
     let skipped = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
     let blocks = buffer.get_mut(skipped..skipped.saturating_add(length));
     blocks.unwrap_or_default()
+}
+
+/// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without
+/// the newer one, which has their cuts, its ranges would overwrite later records.
+pub(super) fn remove(
+    directory: &Path,
+    file_system: &FileSystem,
+    names: impl IntoIterator<Item = &'static str>,
+) -> io::Result<()> {
+    for name in names {
+        match std::fs::remove_file(directory.join(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => file_system.sync_names()?,
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -40,8 +40,7 @@ pub(crate) mod shortage_tests;
 mod tests;
 
 use std::collections::{HashMap, HashSet};
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -55,7 +54,7 @@ use crate::flush::SegmentFlush;
 use crate::log_dir::LogDir;
 use crate::segment::Segment;
 use crate::write_buffer::{WriteBuffers, before_flush};
-use file::JournalFile;
+use file::{JournalFile, remove};
 use frame::{FrameWriter, Turn};
 use name::{NAME_ENTRY_BYTES, SegmentName};
 use settling::Settling;
@@ -583,20 +582,4 @@ impl Journal {
         // Nothing repeats the removal, and a later journal must not meet these files.
         removed.map_err(|error| LogError::io(&self.directory)(same(&error)))
     }
-}
-
-/// Removes the files of a journal whose ranges are in their segments. The older file comes first in `names`: without
-/// the newer one, which has their cuts, its ranges would overwrite later records.
-fn remove(
-    directory: &Path,
-    file_system: &FileSystem,
-    names: impl IntoIterator<Item = &'static str>,
-) -> io::Result<()> {
-    for name in names {
-        match std::fs::remove_file(directory.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => file_system.sync_names()?,
-        }
-    }
-    Ok(())
 }
