@@ -1,7 +1,8 @@
 /* Preloaded into a broker: while the file named by FLUSH_SLOW exists, every flush takes longer, by the milliseconds
  * in that file or else by 300; while the file named by FLUSH_FAILS exists, every flush fails with EIO. A flush hangs
  * while the file named by FLUSH_HANGS has a line with the flushed path, or with a directory above it.
- * The file named by READ_HANGS does the same for `pread`. */
+ * The file named by READ_HANGS does the same for `pread`. While the file named by SYNCFS_HANGS exists, `syncfs` hangs,
+ * and writes a line into that file. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -55,7 +56,20 @@ static int interfere(int fd) {
 
 INTERPOSE(fsync)
 INTERPOSE(fdatasync)
-INTERPOSE(syncfs)
+
+int syncfs(int fd) {
+    static int (*real)(int);
+    if (!real) real = (int (*)(int))dlsym(RTLD_NEXT, "syncfs");
+    const char *signal = getenv("SYNCFS_HANGS");
+    FILE *file = signal ? fopen(signal, "r+e") : NULL;
+    if (file) {
+        fputs("hangs\n", file);
+        fclose(file);
+        while (access(signal, F_OK) == 0) usleep(20000);
+    }
+    if (interfere(fd) != 0) return -1;
+    return real(fd);
+}
 
 ssize_t pread64(int fd, void *buffer, size_t count, off64_t position) {
     static ssize_t (*real)(int, void *, size_t, off64_t);

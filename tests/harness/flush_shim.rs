@@ -6,6 +6,7 @@ use std::{fs, io};
 
 pub(crate) const HANGS: &str = "FLUSH_HANGS";
 pub(crate) const READ_HANGS: &str = "READ_HANGS";
+pub(crate) const SYNCFS_HANGS: &str = "SYNCFS_HANGS";
 
 /// Compiles the library into `directory`, and returns its path.
 pub fn build(directory: &Path) -> io::Result<PathBuf> {
@@ -50,6 +51,17 @@ impl HungFlushes {
         let list = std::env::var_os(READ_HANGS).expect("the library is preloaded");
         let reads = Self::begin(list.into(), directories).unwrap();
         [reads, Self::in_this_process(directories)]
+    }
+
+    /// As [`Self::in_this_process`], for the flushes of whole file systems alone.
+    pub fn of_file_systems() -> Self {
+        let signal = std::env::var_os(SYNCFS_HANGS).expect("the library is preloaded");
+        Self::begin(signal.into(), &[]).unwrap()
+    }
+
+    /// After [`Self::of_file_systems`]: whether such a flush has begun.
+    pub fn is_reached(&self) -> bool {
+        fs::metadata(&self.0).is_ok_and(|file| file.len() > 0)
     }
 }
 

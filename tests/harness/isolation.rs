@@ -26,6 +26,7 @@ pub async fn with_flush_shim(body: impl Future<Output = ()>) {
         ("LD_PRELOAD", flush_shim::build(directory.path()).unwrap()),
         (flush_shim::HANGS, directory.path().join("hangs")),
         (flush_shim::READ_HANGS, directory.path().join("read-hangs")),
+        (flush_shim::SYNCFS_HANGS, directory.path().join("syncfs")),
     ];
     run_isolated(
         std::thread::current()

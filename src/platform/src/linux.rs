@@ -19,7 +19,8 @@ use crate::ProcessUsage;
 /// Makes everything below a directory durable, and reports the write-back errors since `handle`,
 /// which is that directory, was opened.
 pub fn sync_tree(handle: &File, _directory: &Path) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(handle)?)
+    // Through the C library, like `fsync`, so that a test's preloaded library can delay it.
+    Ok(nix::unistd::syncfs(handle)?)
 }
 
 /// Renames a file or directory that [`sync_tree`] may have to flush.

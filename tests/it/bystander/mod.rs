@@ -16,6 +16,8 @@ mod hung_metadata_logs;
 #[cfg(target_os = "linux")]
 mod hung_uploads;
 mod job;
+#[cfg(target_os = "linux")]
+mod journal_expiry;
 mod lanes;
 mod links;
 mod long_requests;
