@@ -191,10 +191,9 @@ impl Flusher {
     /// Removes an old journal, which has copies of records that are erased since. Blocks.
     pub(super) fn expire_journal(&self, retention: Duration) {
         if self.journal.age().is_some_and(|age| age > retention) {
-            // An error fails the directory.
-            if self.disk.write(|| self.journal.prepare_clear()).is_ok() {
-                let _ = self.disk.flush(|| self.journal.clone().clear());
-            }
+            // An I/O error fails the directory, which then refuses the second step.
+            let _ = self.disk.write(|| self.journal.prepare_clear());
+            let _ = self.disk.flush(|| self.journal.clone().clear());
         }
     }
 
