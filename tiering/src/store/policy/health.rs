@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use strandline_types::sync::Mutex;
+
 use super::back_off::RequestKey;
 
 /// Without further requests of its kind, a failure ends with another kind's success after this time.
@@ -97,6 +99,7 @@ struct AccessHealth {
     failing: Option<(Failing, Instant)>,
     worked_at: Option<Instant>,
     has_denied: bool,
+    in_flight: usize,
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +109,22 @@ pub(super) struct HealthTracker {
     missing_keys: VecDeque<(String, Instant)>,
     denied_reads: VecDeque<(RequestKey, Instant)>,
     lacks_bucket: bool,
+}
+
+/// Counts a request until it has its response, or is cancelled.
+pub(super) struct InFlight<'a>(&'a Mutex<HealthTracker>, Access);
+
+impl<'a> InFlight<'a> {
+    pub fn new(tracker: &'a Mutex<HealthTracker>, access: Access) -> Self {
+        tracker.lock().of(access).in_flight += 1;
+        Self(tracker, access)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.lock().of(self.1).in_flight -= 1;
+    }
 }
 
 impl HealthTracker {
@@ -118,14 +137,14 @@ impl HealthTracker {
 
     /// `key` is that of a segment object which exists.
     pub fn note_success(&mut self, access: Access, key: Option<&str>, now: Instant) {
-        *self.of(access) = AccessHealth {
-            worked_at: Some(now),
-            ..AccessHealth::default()
-        };
+        let health = self.of(access);
+        (health.failing, health.worked_at, health.has_denied) = (None, Some(now), false);
         for other in [&mut self.reads, &mut self.writes] {
+            // A large upload is silent for longer than `STALE` before it counts as hung.
+            let is_idle = other.in_flight == 0;
             other
                 .failing
-                .take_if(|(_, at)| now.duration_since(*at) >= STALE);
+                .take_if(|(_, at)| is_idle && now.duration_since(*at) >= STALE);
         }
         self.missing_keys
             .retain(|(missing, _)| Some(missing.as_str()) != key);

@@ -36,7 +36,7 @@ use tokio::time::{sleep, timeout};
 
 use self::back_off::{FailedAttempt, Held, RequestKey, StoreBackOff};
 use self::caller::Patience;
-use self::health::HealthTracker;
+use self::health::{HealthTracker, InFlight};
 use self::hedging::HedgeBudget;
 use self::target::{Target, key_of_body};
 use super::RemoteStore;
@@ -111,7 +111,7 @@ impl StorePolicy {
         silence: Option<Duration>,
         response: impl Future<Output = T>,
     ) -> T {
-        let began = now();
+        let (began, _in_flight) = (now(), InFlight::new(&self.health, access));
         let mut response = pin!(response);
         if let Some(silence) = silence {
             if let Ok(response) = timeout(silence, &mut response).await {

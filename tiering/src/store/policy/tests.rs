@@ -339,6 +339,27 @@ async fn a_hang_is_reported_before_its_timeout_and_fails_no_other_read() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_that_work_end_the_report_of_a_hung_write_only_after_that_write() {
+    let store = Store::failing("bad", HANG);
+    let writes_after_a_read = || async {
+        store.get(Caller::Consumer, "good").await.unwrap();
+        store.health().failing_writes.map(|failing| failing.last)
+    };
+    let write = store
+        .policy
+        .watch(Access::Write, Some(SILENCE), std::future::pending());
+    let checks = async {
+        sleep(60 * SECOND).await;
+        assert_eq!(writes_after_a_read().await, Some(Failure::Hung));
+    };
+    tokio::select! {
+        () = write => panic!("a hung write has ended"),
+        () = checks => {}
+    }
+    assert_eq!(writes_after_a_read().await, None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_denial_and_a_missing_object_stay_visible_through_an_outage() {
     let key = remote_segment(0, 1).key(ObjectKind::Log);
     let caller = Caller::Consumer;
