@@ -54,7 +54,7 @@ pub struct DeletionFailed(usize, Box<CollectError>);
 
 #[derive(Debug, Error)]
 enum CollectError {
-    #[error(transparent)]
+    #[error("the check of the store's owner: {0}")]
     Ownership(Arc<OwnershipError>),
     #[error(transparent)]
     Entry(DeleteError),

@@ -197,6 +197,8 @@ impl Relay {
                 .await;
             response.map_err(|error| match error {
                 PeerError::TimedOut(_) => DeliveryError::FollowerTimedOut(left),
+                // The follower has the same deadline, and its own report of it may come first.
+                _ if Instant::now() >= object.deadline() => DeliveryError::FollowerTimedOut(left),
                 other => DeliveryError::Follower(Arc::new(other)),
             })
         };
