@@ -60,9 +60,14 @@ impl Reconfigurer {
         let shared = self.clone();
         // Reads files.
         let following = spawn_blocking(move || shared.follow_files());
-        match following.await.expect("applying settings does not panic") {
-            Ok((settings, config)) => open.reconcile(&self.server, &settings, &config).await,
-            Err(error) => tracing::warn!(%error, "settings of TLS and SASL stay as they were"),
+        match following.await {
+            Ok(Ok((settings, config))) => open.reconcile(&self.server, &settings, &config).await,
+            Ok(Err(error)) => tracing::warn!(%error, "settings of TLS and SASL stay as they were"),
+            Err(error) => {
+                // A runtime that ends cancels its waiting work.
+                assert!(error.is_cancelled(), "applying settings: {error}");
+                return;
+            }
         }
         drop(open);
         self.server.register().await;
