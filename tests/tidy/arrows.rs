@@ -163,6 +163,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "coordinator",
             "decode",
             "metadata",
+            "net",
             "platform",
             "log",
             "quorum",

@@ -62,11 +62,7 @@ pub struct Node {
 
 impl Node {
     pub fn address(&self) -> String {
-        if self.host.contains(':') {
-            format!("[{}]:{}", self.host, self.port)
-        } else {
-            format!("{}:{}", self.host, self.port)
-        }
+        strandline_net::host_and_port(&self.host, self.port)
     }
 }
 

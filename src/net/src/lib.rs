@@ -10,4 +10,4 @@ mod resolver;
 pub use backoff::Backoff;
 pub use connector::{Rotation, connect};
 pub use local_host::LocalHost;
-pub use resolver::resolve;
+pub use resolver::{host_and_port, resolve};

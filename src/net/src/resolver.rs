@@ -5,6 +5,7 @@
 //! next attempt.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, LazyLock};
@@ -25,6 +26,16 @@ type Outcome = Result<Vec<SocketAddr>, String>;
 
 static SYSTEM: LazyLock<Resolver> =
     LazyLock::new(|| Resolver::new(|address| Ok(address.to_socket_addrs()?.collect())));
+
+/// `host:port`, with brackets around an IPv6 address.
+#[doc(hidden)]
+pub fn host_and_port(host: &str, port: impl Display) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
 
 /// The addresses of `host:port`. Cancel safe.
 pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
@@ -120,6 +131,12 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+
+    #[test]
+    fn only_an_ipv6_address_gets_brackets() {
+        assert_eq!(host_and_port("::1", 9092), "[::1]:9092");
+        assert_eq!(host_and_port("kafka.test", 9092), "kafka.test:9092");
+    }
 
     /// Each look-up waits for its port from the sender; 0 is a failure.
     fn scripted() -> (Resolver, mpsc::Sender<u16>) {

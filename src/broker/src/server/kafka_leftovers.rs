@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use strandline_log::LogDir;
 use strandline_metadata::config::keys;
+use strandline_net::host_and_port;
 use strandline_node::config::{
     Endpoint, Settings, SettingsError, host_name, is_unspecified, metadata_parent,
     metadata_property,
@@ -91,14 +92,6 @@ fn expects_zookeeper(settings: &Settings) -> bool {
         && settings.file().number_of(keys::DEFAULT_REPLICATION_FACTOR) > 1
 }
 
-fn address(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
-}
-
 /// The lines that give this node a controller listener, and that listener's address for the others.
 fn controller_lines(settings: &Settings) -> (String, String) {
     if let Some((_, announced)) = &settings.controller_listener {
@@ -117,14 +110,14 @@ fn controller_lines(settings: &Settings) -> (String, String) {
         reached = host_name();
     }
     let listeners = settings.listeners.iter();
-    let listeners = listeners.map(|e| format!("{}://{},", e.name, address(&e.host, e.port)));
+    let listeners = listeners.map(|e| format!("{}://{},", e.name, host_and_port(&e.host, e.port)));
     let name = &settings.controllers;
     let lines = format!(
         "    listeners={}{name}://{}\n    controller.listener.names={name}\n",
         listeners.collect::<String>(),
-        address(&host_of(&settings.listeners), port)
+        host_and_port(&host_of(&settings.listeners), port)
     );
-    (lines, address(&reached, port))
+    (lines, host_and_port(&reached, port))
 }
 
 fn quorum_advice(settings: &Settings) -> SettingsError {

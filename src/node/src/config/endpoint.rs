@@ -33,11 +33,9 @@ impl Endpoint {
     /// The addresses to bind: the first that works. Without a host, and for `0.0.0.0`, all interfaces of both families, as in
     /// Java, or those of IPv4 where the machine has no IPv6.
     pub fn bind_addresses(&self) -> Vec<String> {
-        let with = |host: &str| format!("{host}:{}", self.port);
+        let with = |host: &str| strandline_net::host_and_port(host, self.port);
         if matches!(self.host.as_str(), "" | "0.0.0.0") {
-            vec![with("[::]"), with("0.0.0.0")]
-        } else if self.host.contains(':') {
-            vec![with(&format!("[{}]", self.host))]
+            vec![with("::"), with("0.0.0.0")]
         } else {
             vec![with(&self.host)]
         }

@@ -142,10 +142,8 @@ pub(super) fn controller_listener(
 fn announced(Endpoint { host, port, .. }: &Endpoint) -> String {
     if is_unspecified(host) {
         format!("{}:{port}", host_name())
-    } else if host.contains(':') {
-        format!("[{host}]:{port}")
     } else {
-        format!("{host}:{port}")
+        strandline_net::host_and_port(host, port)
     }
 }
 
