@@ -93,15 +93,17 @@ def use(cluster: Cluster, topic: str, number: int) -> None:
     if number % 2:
         producer.init_transactions(60)
         producer.begin_transaction()
+    errors = []
     for target, key in itertools.product([topic, "lasting0", "lasting1", "lasting2"], range(30)):
-        producer.produce(target, os.urandom(500), b"%d" % key)
-    assert producer.flush(60) == 0
+        producer.produce(target, os.urandom(500), b"%d" % key, on_delivery=lambda error, _: errors.append(error))
+    assert producer.flush(60) == 0 and not any(errors), errors
     if number % 2:
         producer.commit_transaction(60)
     protocol = ["classic", "consumer"][number // 2 % 2]
     consumer = Consumer({**cluster.client, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic, f"lasting{number % 3}"])
-    assert not any(message.error() for message in consumer.consume(30, 60))
+    errors = [message.error() for message in consumer.consume(30, 60)]
+    assert errors == [None] * 30, errors
     earlier_ms = int(time.time() * 1000) - 30_000
     found = consumer.offsets_for_times([TopicPartition("lasting0", partition, earlier_ms) for partition in range(3)], 60)
     assert all(one.error is None and one.offset >= 0 for one in found), found
@@ -178,7 +180,7 @@ def judge(samples: list[tuple[Sample, Sample, Sample]]) -> None:
     flat, pools, work = (quarters(list(kind)) for kind in zip(*samples, strict=True))
     for name, medians in (flat | {name: medians for name, medians in pools.items() if max(medians) >= 0.1}).items():
         measured(f"{name}: {', '.join(f'{median:.1f}' for median in medians)}")
-    unused = [feature for feature, medians in work.items() if medians[3] <= medians[2]]
+    unused = [feature for feature, medians in work.items() if samples[-1][2][feature] <= medians[3]]
     assert not unused, f"not in use at the end: {unused}"
     rising = [name for name, medians in flat.items() if medians[3] > TOLERANCE * max(medians[1:3])]
     state = {name: medians for name, medians in pools.items() if not CACHES.search(name)}
@@ -230,7 +232,7 @@ def soak(machine: Machine) -> None:
     for check in [lambda: judge(samples), lambda: bystander.judge(disturbances.at), lambda: judge_warnings(cluster, minutes)]:
         try:
             check()
-        except AssertionError as failure:
+        except (AssertionError, TimeoutError) as failure:
             failures.append(failure)
     if failures:
         raise ExceptionGroup("the soak has failed", failures)

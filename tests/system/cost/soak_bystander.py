@@ -2,6 +2,7 @@
 
 import collections
 import os
+import statistics
 import subprocess
 import time
 from collections.abc import Callable
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from cluster import Cluster, measured
 from machine import STRANDLINE, Machine, sh, wait_for
+from soak_disturbances import FLUSH_MS
 
 PROPERTIES = """
 listeners=CLIENT://:909NODE,INTERNAL://:910NODE,CONTROLLER://:920NODE,SECURE://:930NODE
@@ -80,4 +82,6 @@ class Bystander:
             median, p99 = seconds[len(seconds) // 2], seconds[len(seconds) * 99 // 100]
             figures = f"median {median:.2f} s, p99 {p99:.2f} s, at most {seconds[-1]:.2f} s"
             measured(f"the bystander with {disturbance}: {len(seconds)} records, {figures}")
+        slow_disk = statistics.median(delays["a slow disk"]) - statistics.median(delays["no disturbance"])
+        assert slow_disk > FLUSH_MS / 1000, "the slow disk has delayed no flush"
         assert all(seconds[-1] < MAX_DELAY_SECONDS for seconds in delays.values()), "the bystander has waited too long"

@@ -20,7 +20,7 @@ from proxy import Proxy
 HISTORY = "history"
 PORTS = (9091, 9092, 9093)
 FLUSH_MS = 200
-STORE_SECONDS, STORE_TAIL_SECONDS = 0.2, 5
+STORE_SECONDS, STORE_TAIL_SECONDS, STORE_TAIL_PERIOD = 0.2, 5, 50
 
 
 class Disturbances:
@@ -71,9 +71,10 @@ class Disturbances:
     @contextlib.contextmanager
     def slow_store(self) -> Iterator[None]:
         numbers, before = itertools.count(1), self.proxy.watch
-        self.proxy.watch = lambda _method, _target: time.sleep(STORE_SECONDS if next(numbers) % 50 else STORE_TAIL_SECONDS)
+        self.proxy.watch = lambda _method, _target: time.sleep(STORE_SECONDS if next(numbers) % STORE_TAIL_PERIOD else STORE_TAIL_SECONDS)
         yield
         self.proxy.watch = before
+        assert next(numbers) > STORE_TAIL_PERIOD, "the store's slow tail has met no request"
 
 
 @contextlib.contextmanager
@@ -100,9 +101,13 @@ def offend() -> None:
     """Leaves large responses unread, trickles large requests, reconnects without a pause, and sends garbage."""
     partitions = b"".join(struct.pack(">iqi", partition, 0, 8 << 20) for partition in range(3))
     fetch = request(1, 4, struct.pack(">iiiibi", -1, 500, 1, 50 << 20, 0, 1) + text(HISTORY) + struct.pack(">i", 3) + partitions)
-    _unread = [connection(port, fetch * 4) for port in PORTS * 60]
+    unread = [connection(port, fetch * 4) for port in PORTS * 60]
     trickling = [connection(port, request(0, 7, bytes(1 << 20))[:100_000]) for port in PORTS * 30]
     for number, port in enumerate(itertools.cycle(PORTS)):
+        if number == 1000:
+            sizes = sorted(len(client.recv(1 << 20, socket.MSG_PEEK)) for client in unread)
+            print("unread bytes", sizes, unread[0].recv(300, socket.MSG_PEEK), flush=True)
+            assert sizes[-1] > 10_000, "the unread responses have no records"
         # The broker may close any of these connections.
         with contextlib.suppress(OSError):
             trickling[number % len(trickling)].send(bytes(100))

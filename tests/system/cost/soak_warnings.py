@@ -6,8 +6,9 @@ import re
 from cluster import Cluster, measured
 
 LINE = re.compile(r"^\S+ +(WARN|ERROR) (.*)$", re.MULTILINE)
-# Parts of the wanted warnings: about the soak's settings, the offender's garbage, and the slow store.
-WANTED = ["the controller listener CONTROLLER is PLAINTEXT", 'cause="malformed"', "a relay object has not arrived"]
+# Parts of the wanted warnings: about the soak's settings, the offender's requests, and the slow store.
+MALFORMED = 'cause="malformed"'
+WANTED = ["the controller listener CONTROLLER is PLAINTEXT", MALFORMED, 'cause="slow-frame"', "a relay object has not arrived"]
 MAX_LINES_A_MINUTE = 4
 
 
@@ -22,5 +23,6 @@ def judge_warnings(cluster: Cluster, minutes: float) -> None:
                 unwanted[re.sub(r" \S+=.*|\d+", "", line)] = f"{level} {line}"
     for kind in sorted({kind for _, kind in counts}):
         measured(f"warnings with '{kind}': {[counts[node.number, kind] for node in cluster.nodes]}")
+    assert all(counts[node.number, MALFORMED] for node in cluster.nodes), "a node has not warned of the offender"
     assert not unwanted, "\n".join(["unwanted lines:", *unwanted.values()])
     assert max(counts.values(), default=0) <= MAX_LINES_A_MINUTE * minutes, "a warning floods the log"
