@@ -97,17 +97,19 @@ def connection(port: int, first_bytes: bytes) -> socket.socket:
     return client
 
 
+def fetch(partition: int) -> bytes:
+    """For one partition, because a broker responds at once, without remote records, if it does not lead another one."""
+    topics = struct.pack(">i", 1) + text(HISTORY) + struct.pack(">iiqi", 1, partition, 0, 8 << 20)
+    return request(1, 4, struct.pack(">iiiib", -1, 5000, 1, 50 << 20, 0) + topics)
+
+
 def offend() -> None:
     """Leaves large responses unread, trickles large requests, reconnects without a pause, and sends garbage."""
-    partitions = b"".join(struct.pack(">iqi", partition, 0, 8 << 20) for partition in range(3))
-    fetch = request(1, 4, struct.pack(">iiiibi", -1, 500, 1, 50 << 20, 0, 1) + text(HISTORY) + struct.pack(">i", 3) + partitions)
-    unread = [connection(port, fetch * 4) for port in PORTS * 60]
+    unread = [connection(port, b"".join(map(fetch, range(3))) * 4) for port in PORTS * 60]
     trickling = [connection(port, request(0, 7, bytes(1 << 20))[:100_000]) for port in PORTS * 30]
     for number, port in enumerate(itertools.cycle(PORTS)):
         if number == 1000:
-            sizes = sorted(len(client.recv(1 << 20, socket.MSG_PEEK)) for client in unread)
-            print("unread bytes", sizes, unread[0].recv(300, socket.MSG_PEEK), flush=True)
-            assert sizes[-1] > 10_000, "the unread responses have no records"
+            assert any(len(client.recv(1 << 20, socket.MSG_PEEK)) > 10_000 for client in unread), "the unread responses have no records"
         # The broker may close any of these connections.
         with contextlib.suppress(OSError):
             trickling[number % len(trickling)].send(bytes(100))
