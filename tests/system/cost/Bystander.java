@@ -17,7 +17,8 @@ import org.apache.kafka.streams.kstream.Produced;
 
 /**
  * An application that does nothing wrong: a producer, Kafka Streams with exactly-once processing, and a consumer.
- * Prints the key of each record that arrives, and the milliseconds of its sending and of its arrival. Exits at the first error.
+ * Prints a line when a record is acknowledged, and when it arrives: the event, the key, and the milliseconds of the sending and of the
+ * event. Exits at the first error.
  *
  * <p>Arguments: CLIENT_PROPERTIES
  */
@@ -36,7 +37,7 @@ public final class Bystander {
             consumer.subscribe(List.of("bystander-out"));
             while (true) {
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
-                    System.out.println(record.key() + " " + record.value() + " " + System.currentTimeMillis());
+                    print("arrived", record.key(), record.value());
                 }
             }
         }
@@ -64,16 +65,22 @@ public final class Bystander {
     private static void produce(Properties settings) {
         try (var producer = new KafkaProducer<>(settings, new LongSerializer(), new LongSerializer())) {
             for (long number = 0;; number++) {
-                producer.send(new ProducerRecord<>("bystander-in", (int) (number % 3), number, System.currentTimeMillis()), (_, error) -> {
+                var record = new ProducerRecord<>("bystander-in", (int) (number % 3), number, System.currentTimeMillis());
+                producer.send(record, (_, error) -> {
                     if (error != null) {
                         fail(error);
                     }
+                    print("acknowledged", record.key(), record.value());
                 });
                 Thread.sleep(100);
             }
         } catch (InterruptedException error) {
             fail(error);
         }
+    }
+
+    private static void print(String event, long key, long sentMs) {
+        System.out.println(event + " " + key + " " + sentMs + " " + System.currentTimeMillis());
     }
 
     private static void fail(Throwable error) {

@@ -2,15 +2,14 @@
 
 import collections
 import os
-import statistics
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from cluster import Cluster, measured
 from machine import STRANDLINE, Machine, sh, wait_for
-from soak_disturbances import FLUSH_MS
+from soak_disturbances import FLUSH_MS, SLOW_DISK
 
 PROPERTIES = """
 listeners=CLIENT://:909NODE,INTERNAL://:910NODE,CONTROLLER://:920NODE,SECURE://:930NODE
@@ -34,8 +33,12 @@ auto.offset.reset=earliest
 isolation.level=read_committed
 """
 JAVA = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-# From the producer, through a transaction, to the consumer. A slow disk delays each of about ten flushes on that way.
-MAX_DELAY_SECONDS = 15
+# The longest delay of each event, unless a disk is slow.
+MAX_SECONDS = {"acknowledged": 3, "arrived": 5}
+# Every partition has a replica on the slow disk, so these limits count its flushes. A write waits for the follower's running fetch and
+# for its own, and each fetch waits for the running flush and for its own. A roll adds eight flushes, and the soak's topics roll every
+# five seconds. A record then waits for the running transaction and for its own, which have eight writes each.
+MAX_FLUSHES = {"acknowledged": 25, "arrived": 200}
 
 
 class Bystander:
@@ -53,35 +56,41 @@ class Bystander:
             self.process = subprocess.Popen(command, stdout=output, stderr=log)
         self.wait_until_caught_up(120)
 
-    def arrivals(self) -> list[tuple[int, float, float]]:
-        """The key of each record, and the times of its sending and of its arrival."""
+    def events(self, event: str = "arrived") -> list[tuple[int, float, float]]:
+        """The key of each record, and the times of its sending and of the event."""
         self.require_running()
         lines = (line.split() for line in self.output.read_text().split("\n")[:-1])
-        return [(int(key), int(sent) / 1000, int(arrived) / 1000) for key, sent, arrived in lines]
+        return [(int(key), int(sent) / 1000, int(ended) / 1000) for kind, key, sent, ended in lines if kind == event]
 
     def require_running(self) -> None:
         assert self.process.poll() is None, self.log.read_text()[-3000:]
 
     def wait_until_caught_up(self, seconds: float) -> None:
         now = time.time()
-        wait_for("the bystander's records", lambda: len({key % 3 for key, sent, _ in self.arrivals() if sent > now}) == 3, seconds)
+        wait_for("the bystander's records", lambda: len({key % 3 for key, sent, _ in self.events() if sent > now}) == 3, seconds)
 
     def judge(self, disturbance_at: Callable[[float], str | None]) -> None:
         """Each record must have arrived once, in the order of its partition, and in time."""
-        self.wait_until_caught_up(MAX_DELAY_SECONDS)
-        arrivals, delays = self.arrivals(), collections.defaultdict(list)
+        self.wait_until_caught_up(15)
+        arrivals = self.events()
         for partition in range(3):
             keys = [key for key, _, _ in arrivals if key % 3 == partition]
             wrong = [(place, key) for place, key in enumerate(keys) if key != partition + 3 * place]
             assert not wrong, f"partition {partition} has wrong records, by place and key: {wrong[:5]}"
-        for _, sent, arrived in arrivals:
+        faults = [fault for event in MAX_SECONDS for fault in self.faults_of_delays(event, disturbance_at)]
+        assert not faults, faults
+
+    def faults_of_delays(self, event: str, disturbance_at: Callable[[float], str | None]) -> Iterator[str]:
+        delays = collections.defaultdict(list)
+        for _, sent, ended in self.events(event):
             if disturbance := disturbance_at(sent):
-                delays[disturbance].append(arrived - sent)
+                delays[SLOW_DISK if disturbance_at(ended) == SLOW_DISK else disturbance].append(ended - sent)
         for disturbance, seconds in delays.items():
             seconds.sort()
             median, p99 = seconds[len(seconds) // 2], seconds[len(seconds) * 99 // 100]
-            figures = f"median {median:.2f} s, p99 {p99:.2f} s, at most {seconds[-1]:.2f} s"
-            measured(f"the bystander with {disturbance}: {len(seconds)} records, {figures}")
-        slow_disk = statistics.median(delays["a slow disk"]) - statistics.median(delays["no disturbance"])
-        assert slow_disk > FLUSH_MS / 1000, "the slow disk has delayed no flush"
-        assert all(seconds[-1] < MAX_DELAY_SECONDS for seconds in delays.values()), "the bystander has waited too long"
+            figures = f"{len(seconds)} records {event} with {disturbance}: median {median:.2f} s, p99 {p99:.2f} s, at most {seconds[-1]:.2f} s"
+            measured(figures)
+            if seconds[-1] > (MAX_FLUSHES[event] * FLUSH_MS / 1000 if disturbance == SLOW_DISK else MAX_SECONDS[event]):
+                yield f"too late: {figures}"
+            if disturbance == SLOW_DISK and median < FLUSH_MS / 1000:
+                yield f"the disk was not slow: {figures}"

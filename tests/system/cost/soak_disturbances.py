@@ -19,7 +19,7 @@ from proxy import Proxy
 # Has remote records from offset 0 on, in three partitions.
 HISTORY = "history"
 PORTS = (9091, 9092, 9093)
-FLUSH_MS = 200
+SLOW_DISK, FLUSH_MS = "a slow disk", 200
 STORE_SECONDS, STORE_TAIL_SECONDS, STORE_TAIL_PERIOD = 0.2, 5, 50
 
 
@@ -40,7 +40,7 @@ class Disturbances:
     def run(self, cycles: int, seconds: float) -> None:
         for cycle in range(cycles):
             turns = {
-                "a slow disk": self.slow_disk(1 + cycle % 3),
+                SLOW_DISK: self.slow_disk(1 + cycle % 3),
                 "a slow store": self.slow_store(),
                 "an offender": offender(),
                 "no disturbance": contextlib.nullcontext(),

@@ -8,8 +8,15 @@ from cluster import Cluster, measured
 LINE = re.compile(r"^\S+ +(WARN|ERROR) (.*)$", re.MULTILINE)
 # Parts of the wanted warnings: about the soak's settings, the offender's requests, and the slow store.
 MALFORMED = 'cause="malformed"'
-WANTED = ["the controller listener CONTROLLER is PLAINTEXT", MALFORMED, 'cause="slow-frame"', "a relay object has not arrived"]
-MAX_LINES_A_MINUTE = 4
+WANTED = [
+    "the controller listener CONTROLLER is PLAINTEXT",
+    MALFORMED,
+    'cause="slow-frame"',
+    "a relay object has not arrived",
+    "no complete restore point was taken",
+]
+# The broker's own limit for the closed connections of one cause.
+MAX_LINES_A_MINUTE = 10
 
 
 def judge_warnings(cluster: Cluster, minutes: float) -> None:
