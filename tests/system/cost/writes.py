@@ -22,13 +22,12 @@ VALUE_BYTES, IN_FLIGHT = 16000, 5
 # The values of a partition repeat after so many offsets, which do not divide a segment's.
 VALUES = 7
 SEGMENT_BYTES = 2 << 20
-WARM_UP_REQUESTS, REQUESTS = 600, 600
+WARM_UP_REQUESTS, REQUESTS, MAX_REQUESTS = 600, 600, 2400
 MAX_FLUSH_THREADS = 48
 # A debug build on a busy machine is too slow for the defaults of the first two.
 PROPERTIES = """strandline.log.dir.gathering.min.bytes.per.second=0
 strandline.log.dir.gathering.ms=1000
-log.retention.check.interval.ms=100
-log.segment.delete.delay.ms=0"""
+log.retention.check.interval.ms=100"""
 CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ 0x82F63B78 * (crc & 1), range(8), byte) for byte in range(256)]
 
 
@@ -92,7 +91,10 @@ def run(cluster: Cluster, partitions: int) -> None:
     ratio = (written_bytes(cluster) - before) / (REQUESTS * partitions * VALUE_BYTES)
     gathered = metric(cluster.first, "strandline_log_gathered_flushes_total") - gathered
     files = functools.partial(cluster.first.directory.glob, f"*/{topic}-*/*")
-    recycled = sum(path.suffix == ".recycled" for path in files())
+    # Only an active segment has the marker, and a roll finds no spare while the journal has ranges of them all.
+    while not (recycled := sum(path.suffix == ".recycled" for path in files())) and end < MAX_REQUESTS:
+        produce(cluster, topic, requests, range(end, end + 50))
+        end += 50
     threads = cluster.first.threads().count("flush")
     measured(f"{partitions} partitions: {ratio:.2f} bytes for each byte, {gathered:.0f} gathered flushes, {recycled} recycled segments")
     assert 1 <= ratio <= 1.4 and gathered > 0 and recycled > 0 and threads <= MAX_FLUSH_THREADS
