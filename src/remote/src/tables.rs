@@ -244,6 +244,8 @@ pub struct TableStatus {
     pub is_unchecked: bool,
     /// `remote.log.copy.disable` keeps segments from being converted or rewritten.
     pub is_paused: bool,
+    /// The same for a restore that is not finished.
+    pub waits_for_restore: bool,
 }
 
 impl Tier {
@@ -321,6 +323,7 @@ impl Tier {
             has_table: image.has_table(id),
             is_paused: is_copy_disabled
                 .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
+            waits_for_restore: image.recovery().pauses_retention(),
             ..TableStatus::default()
         };
         let wanted = image.remote_format(id);
@@ -351,7 +354,13 @@ impl Tier {
         }
         if let Some(table) = &status.table {
             // A page has the format of its first Parquet file, and the table knows its other segments.
-            status.unconverted_segments = status.unconverted_segments.max(table.plain_segments);
+            // The table may be older than a conversion or a merge.
+            let possible = entries
+                .iter()
+                .filter(|entry| entry.page().is_some() || entry.id.format() != wanted);
+            let possible = possible.map(|entry| entry.segment_count()).sum();
+            let plain = table.plain_segments.min(possible);
+            status.unconverted_segments = status.unconverted_segments.max(plain);
             let later = entries.iter().filter(|entry| {
                 table.end_offsets.get(&entry.partition.partition) < Some(&entry.end_offset)
             });

@@ -99,6 +99,39 @@ async fn the_status_tells_a_table_that_is_behind_and_a_conversion_that_is_paused
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_progress_of_a_conversion_does_not_wait_for_the_next_version_of_the_table() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &QUICK_TABLES).await;
+    filled(&broker, "t", &TIERED, 1000).await;
+    let http = broker.http_address();
+    let status = async || request(&http, "GET /tier/tables", "").await.1[0].take();
+    let paused = [
+        ("remote.log.copy.disable", "true"),
+        ("local.retention.bytes", "-2"),
+        PARQUET,
+    ];
+    set(&broker, TOPIC_RESOURCE, "t", &paused).await;
+    let plain_segments = eventually("the table is written", || async {
+        status().await["table"]["plain_segments"].as_u64()
+    })
+    .await;
+    assert!(plain_segments > 0);
+
+    let slow_down = strandline_tests::Fault::SlowDown;
+    s3.inject("PUT", "/tables/", u32::MAX, slow_down);
+    let resumed = [("remote.log.copy.disable", "false")];
+    set(&broker, TOPIC_RESOURCE, "t", &resumed).await;
+    eventually("only the table has plain segments", || async {
+        let status = status().await;
+        let is_outdated = status["table"]["plain_segments"] == plain_segments;
+        (is_outdated && status["unconverted_segments"] == 0).then_some(())
+    })
+    .await;
+    s3.heal();
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_status_has_the_rows_of_a_table_whose_check_takes_too_long() {
     let s3 = strandline_tests::S3Server::start().await;
     let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &QUICK_TABLES).await;

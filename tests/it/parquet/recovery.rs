@@ -123,8 +123,12 @@ async fn a_restore_and_a_salvage_bring_back_the_records_and_the_table() {
         run(&broker.settings(), |_| {}).await.unwrap();
         serve(&mut broker, "t").await;
         assert!(records(&broker, "t").await == all);
+        let http = broker.http_address();
+        let status = async || request(&http, "GET /tier/tables", "").await.1[0].take();
+        assert_eq!(status().await["waits_for_restore"], !is_salvage);
         finish(&broker).await;
-        expect_table(&broker.http_address(), "t", &all).await;
+        expect_table(&http, "t", &all).await;
+        assert_eq!(status().await["waits_for_restore"], false);
         broker.stop().await;
     }
 }

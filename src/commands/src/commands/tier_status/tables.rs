@@ -68,6 +68,8 @@ fn warning(status: &TableStatus) -> Option<String> {
 fn pause(status: &TableStatus) -> &'static str {
     if status.is_paused {
         "; remote.log.copy.disable=true pauses all rewrites"
+    } else if status.waits_for_restore {
+        "; all rewrites wait for `tier restore --finish`"
     } else {
         ""
     }
