@@ -75,7 +75,7 @@ fn text(status: &Status) -> String {
     } = status;
     let state = match status.state.as_str() {
         "empty" => {
-            return "The registry is empty. The first registration creates the topic _schemas.\n"
+            return "The registry is empty. The first registration creates the topic _schemas, which needs strandline.version 5.\n"
                 .into();
         }
         "owned" => "Strandline writes the topic _schemas.",

@@ -20,10 +20,11 @@ const NOT_IN_POINT: [&str; 3] = [
     "delegation tokens, replica assignments, and the dynamic settings of single brokers",
 ];
 
-const NOT_IN_BUCKET: [&str; 6] = [
+const NOT_IN_BUCKET: [&str; 7] = [
     "records from each partition's end offset on; new records get these offsets, and a transaction may be incomplete",
     "topics without remote segments, and partitions behind the last one that has a remote segment",
     "committed offsets, groups and transactional ids",
+    "schemas that no remote segment of _schemas has; the records that use them cannot be decoded",
     "topic settings and replication factors",
     "ACLs, SCRAM users, delegation tokens, quotas and dynamic broker settings",
     "log start offsets and deletions of topics; deleted records whose objects still exist are readable again",
