@@ -88,7 +88,8 @@ class Bystander:
         for disturbance, seconds in delays.items():
             seconds.sort()
             median, p99 = seconds[len(seconds) // 2], seconds[len(seconds) * 99 // 100]
-            figures = f"{len(seconds)} records {event} with {disturbance}: median {median:.2f} s, p99 {p99:.2f} s, at most {seconds[-1]:.2f} s"
+            figures = f"{len(seconds)} records {event} with {disturbance}: "
+            figures += f"median {median:.2f} s, p99 {p99:.2f} s, at most {seconds[-1]:.2f} s"
             measured(figures)
             if seconds[-1] > (MAX_FLUSHES[event] * FLUSH_MS / 1000 if disturbance == SLOW_DISK else MAX_SECONDS[event]):
                 yield f"too late: {figures}"
