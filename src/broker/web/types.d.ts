@@ -182,6 +182,7 @@ interface TableStatus {
   segments: number;
   parquet_segments: number;
   unconverted_segments: number;
+  is_outdated: boolean;
   is_unchecked: boolean;
 }
 

@@ -234,7 +234,7 @@ pub struct TableStatus {
     /// The remote segments, and at most how many of them are Parquet files.
     pub segments: u64,
     pub parquet_segments: u64,
-    /// The segments that do not have the topic's format yet.
+    /// The segments that do not have the topic's format yet. This is an estimate if the table is outdated or unchecked.
     pub unconverted_segments: u64,
     /// The time of an upload that the table should have had for some intervals, and lacks.
     pub behind_since_ms: Option<i64>,

@@ -107,12 +107,15 @@ test("a what-if prices Parquet, and a converted topic shows its table", async ({
   await expect(ui.rows("Missing offsets")).toHaveCount(0);
 
   // A real conversion of one segment is too short to be seen.
+  const progress = { segments: 3, unconverted_segments: 2, is_outdated: false };
   await page.route("**/describe_table", async (route) => {
     const json = await (await route.fetch()).json();
     const range = { partition: 0, start_offset: 0, end_offset: 700, reason: "the segment is not converted yet" };
-    await route.fulfill({ json: { ...json, segments: 3, unconverted_segments: 2, table: { ...json.table, missing_offsets: [range] } } });
+    await route.fulfill({ json: { ...json, ...progress, table: { ...json.table, missing_offsets: [range] } } });
   });
   await ui.sees("Converting to Parquet: 2 of 3 segments left.");
+  progress.is_outdated = true;
+  await ui.sees("Converting to Parquet: about 2 of 3 segments left.");
   await expect(ui.rows("Missing offsets")).toContainText(["0 to 699"]);
   await ui.inspect("table");
   await page.unrouteAll({ behavior: "wait" });

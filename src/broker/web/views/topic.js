@@ -84,10 +84,11 @@ function tablePanel(topic, signal) {
 }
 
 /** @type {(status: TableStatus) => Child} */
-function conversion({ has_table, segments, unconverted_segments: left }) {
+function conversion({ has_table, segments, unconverted_segments: left, is_outdated, is_unchecked }) {
   const format = has_table ? "Parquet" : "plain segments";
-  // The table can be a minute older than the number of segments.
-  return left > 0 && note(`Converting to ${format}: ${count(left)} of ${counted(Math.max(left, segments), "segment")} left.`);
+  // The number can come from the table, which is then older than the segments.
+  const about = is_outdated || is_unchecked ? "about " : "";
+  return left > 0 && note(`Converting to ${format}: ${about}${count(left)} of ${counted(segments, "segment")} left.`);
 }
 
 /** @type {(status: TableStatus, summary: TableSummary) => Child} */

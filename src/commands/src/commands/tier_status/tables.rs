@@ -113,24 +113,30 @@ pub(super) fn details(tables: &[TableStatus], now_ms: i64) -> Vec<String> {
                 },
             ));
         }
-        if let left @ 1.. = status.unconverted_segments {
-            let goal = match &status.table {
-                _ if !status.has_table => "to segment",
-                Some(table)
-                    if table.plain_segments == 0 && status.parquet_segments == status.segments =>
-                {
-                    "for strandline.table.json"
-                }
-                _ => "to parquet",
-            };
-            let segments = counted(status.segments as usize, "segment");
-            lines.push(format!(
-                "conversion of {topic} {goal}: {left} of {segments} left{}",
-                pause(status)
-            ));
-        }
+        lines.extend(conversion(status));
     }
     lines
+}
+
+/// The count of a conversion can come from the table, which may then be older than the segments.
+fn is_estimated(status: &TableStatus) -> bool {
+    status.is_outdated || status.is_unchecked
+}
+
+fn conversion(status: &TableStatus) -> Option<String> {
+    let (topic, left) = (&status.topic, status.unconverted_segments);
+    let may_all_be_parquet = status.parquet_segments == status.segments;
+    let goal = match status.table.as_ref().filter(|_| may_all_be_parquet) {
+        _ if !status.has_table => "to segment",
+        Some(table) if table.plain_segments == 0 => "for strandline.table.json",
+        Some(_) if is_estimated(status) => "to its configured format",
+        _ => "to parquet",
+    };
+    let about = if is_estimated(status) { "about " } else { "" };
+    let segments = counted(status.segments as usize, "segment");
+    let pause = pause(status);
+    (left > 0)
+        .then(|| format!("conversion of {topic} {goal}: {about}{left} of {segments} left{pause}"))
 }
 
 /// At most two lines for all topics.
@@ -168,7 +174,37 @@ pub(super) fn totals(tables: &[TableStatus]) -> Vec<String> {
         let topics: Vec<_> = converting().map(|status| status.topic.clone()).collect();
         let topics = some_of(topics.into_iter());
         let segments = counted(left as usize, "segment");
-        lines.push(format!("to convert: {segments} of {topics}"));
+        let about = if converting().any(is_estimated) {
+            "about "
+        } else {
+            ""
+        };
+        lines.push(format!("to convert: {about}{segments} of {topics}"));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_conversion_is_an_estimate_while_the_table_is_older_than_the_segments() {
+        let mut status = TableStatus {
+            topic: "t".into(),
+            has_table: true,
+            segments: 9,
+            parquet_segments: 9,
+            unconverted_segments: 4,
+            ..TableStatus::default()
+        };
+        status.table.get_or_insert_default().plain_segments = 4;
+        let line = "conversion of t to parquet: 4 of 9 segments left";
+        assert_eq!(conversion(&status).as_deref(), Some(line));
+
+        status.is_outdated = true;
+        let line = "conversion of t to its configured format: about 4 of 9 segments left";
+        assert_eq!(conversion(&status).as_deref(), Some(line));
+        assert_eq!(totals(&[status])[1], "to convert: about 4 segments of t");
+    }
 }
