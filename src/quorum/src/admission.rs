@@ -263,7 +263,8 @@ impl Node {
         let image = self.image.borrow().clone();
         let log_end = self.raft.metrics().borrow().last_log_index;
         // A leader may have truncated the end of the recovered log.
-        let recovered = log_end.map_or(self.recovered_index, |end| end.min(self.recovered_index));
+        let recovered = self.recovered_end.map_or(0, |id| id.index);
+        let recovered = log_end.map_or(recovered, |end| end.min(recovered));
         (image.applied_index >= recovered).then_some(image)
     }
 }

@@ -200,9 +200,13 @@ impl LogStore {
 
     /// The index of the last entry, which may have been purged.
     pub fn last_index(&self) -> Option<u64> {
+        self.last_id().map(|id| id.index)
+    }
+
+    pub fn last_id(&self) -> Option<LogId> {
         let inner = self.inner.lock();
-        let last = inner.entries.keys().next_back().copied();
-        last.or(inner.purged.map(|id| id.index))
+        let last = inner.entries.last_key_value().map(|(_, (e, _))| e.log_id);
+        last.or(inner.purged)
     }
 
     /// If the log has more than `max_bytes`, the last index to purge so that at most `kept_bytes`
@@ -389,11 +393,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let inner = self.inner.lock();
-        let last = inner.entries.last_key_value().map(|(_, (e, _))| e.log_id);
         Ok(LogState {
-            last_purged_log_id: inner.purged,
-            last_log_id: last.or(inner.purged),
+            last_purged_log_id: self.purged(),
+            last_log_id: self.last_id(),
         })
     }
 

@@ -35,7 +35,7 @@ use crate::rpc::{
 use crate::runtime::spawn;
 use crate::statistics::{QuorumCounters, add};
 use crate::timers::{STALLED_WRITE, SharedGate};
-use crate::types::{Applied, Member, NodeId, Proposal, Raft};
+use crate::types::{Applied, LogId, Member, NodeId, Proposal, Raft};
 
 /// A connection is reopened if a heartbeat gets no response within this time.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -105,8 +105,10 @@ pub(crate) struct Node {
     /// is initialized with this process.
     pub was_member: bool,
     pub guard: Arc<dyn ConnectionGuard>,
-    /// The last index of the log at the start.
-    pub recovered_index: u64,
+    /// The last entry of the log at the start. A leader that restarts continues its term without a
+    /// new entry and without its commit index, so any entry up to this one may be committed. The
+    /// entries of a later term have greater ids.
+    pub recovered_end: Option<LogId>,
     pub stop: CancellationToken,
     /// The tasks that accept connections.
     pub listening: TaskTracker,
@@ -389,13 +391,15 @@ impl Node {
         described.collect()
     }
 
-    /// Waits until the entries that earlier leaders committed are applied; returns the term in
-    /// which this process leads.
+    /// Waits until the entries that earlier leaders and processes committed are applied; returns
+    /// the term in which this process leads.
     async fn wait_until_active(&self) -> Result<u64, SubmitFailure> {
         let mut metrics = self.raft.metrics();
         let ready = metrics.wait_for(|m| {
             let applied = m.last_applied.map(|l| l.leader_id.term);
-            m.state != ServerState::Leader || applied == Some(m.current_term)
+            let is_current =
+                applied == Some(m.current_term) && m.last_applied >= self.recovered_end;
+            m.state != ServerState::Leader || is_current
         });
         match tokio::time::timeout(ACTIVATION_TIMEOUT, ready).await {
             Ok(Ok(m)) if m.state == ServerState::Leader => Ok(m.current_term),

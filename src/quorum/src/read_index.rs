@@ -92,7 +92,8 @@ impl Node {
     async fn apply_read_index(&self, limit: Duration) -> Option<u64> {
         let leader = self.raft.metrics().borrow().current_leader?;
         let index = if leader == self.id {
-            self.raft.get_read_log_id().await.ok()?.0?.index
+            let (known, _) = self.raft.get_read_log_id().await.ok()?;
+            known.max(self.recovered_end)?.index
         } else {
             let connection = self.peers.connection_to(leader)?;
             match connection.call(Request::ReadIndex, limit).await {

@@ -84,7 +84,7 @@ async fn start(
     let config = Arc::new(config.validate().map_err(|e| raft_error(&e))?);
     let (published, image) = watch::channel(Arc::new(ClusterImage::default()));
     let Recovered { id, log, machine } = recover(&options.directory, published).map_err(io)?;
-    let recovered_index = log.last_index().unwrap_or(0);
+    let recovered_end = log.last_id();
     let peers = Arc::new(Peers::default());
     let gate = SharedGate::default();
     let network = NetworkFactory {
@@ -137,7 +137,7 @@ async fn start(
         closed_connection_log: Arc::new(ClosedConnectionLog::new()),
         was_member: options.remembers,
         guard,
-        recovered_index,
+        recovered_end,
         stop: CancellationToken::new(),
         listening: TaskTracker::new(),
     });

@@ -56,6 +56,37 @@ async fn an_image_is_confirmed_only_with_a_majority_and_then_has_every_commit() 
     assert!(!alone.confirm_image(Instant::now()).await);
 }
 
+/// Such a leader continues its term, and does not know its commit index yet.
+#[tokio::test]
+async fn a_leader_that_has_restarted_confirms_and_decides_only_with_every_commit() {
+    let mut cluster = Cluster::start().await;
+    let mut count = 0;
+    for round in 0..6 {
+        let leader = cluster.leader().await;
+        write(&cluster.running[&leader], "first").await;
+        snapshot_and_purge(&cluster.running[&leader]).await;
+        for _ in 0..20 {
+            count += 1;
+            write(&cluster.running[&leader], &format!("k{count}")).await;
+        }
+        let others = || (1..=3).filter(|id| *id != leader);
+        for id in others().chain([leader]) {
+            cluster.stop(id).await;
+        }
+        for id in [leader].into_iter().chain(others()) {
+            cluster.restart(id).await;
+        }
+        let restarted = &cluster.running[&leader];
+        if round % 2 == 0 {
+            restarted.current_image(PATIENCE).await.unwrap();
+        } else {
+            // This changes nothing, so no commit brings the image up to date.
+            write(restarted, "first").await;
+        }
+        assert_eq!(configs(restarted), count + 1, "round {round}");
+    }
+}
+
 #[tokio::test]
 async fn a_leader_without_a_majority_is_not_reported_and_a_single_voter_is() {
     let directory = TempDir::new().unwrap();
