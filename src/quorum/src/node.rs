@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use openraft::ServerState;
+use openraft::{RaftMetrics, ServerState};
 use strandline_metadata::controller::{Command, ControllerContext, Refusal, decide_command};
 use strandline_metadata::{ClusterImage, ConfigResource, features};
 use strandline_metadata::{CommandExtension, ControllerCommand};
@@ -391,16 +391,18 @@ impl Node {
         described.collect()
     }
 
-    /// Waits until the entries that earlier leaders and processes committed are applied; returns
-    /// the term in which this process leads.
+    /// Whether this process leads, and has applied all that earlier leaders and processes committed.
+    pub fn is_active(&self, metrics: &RaftMetrics<NodeId, Member>) -> bool {
+        let applied = metrics.last_applied;
+        metrics.state == ServerState::Leader
+            && applied.is_some_and(|id| id.leader_id.term == metrics.current_term)
+            && applied >= self.recovered_end
+    }
+
+    /// Returns the term in which this process leads.
     async fn wait_until_active(&self) -> Result<u64, SubmitFailure> {
         let mut metrics = self.raft.metrics();
-        let ready = metrics.wait_for(|m| {
-            let applied = m.last_applied.map(|l| l.leader_id.term);
-            let is_current =
-                applied == Some(m.current_term) && m.last_applied >= self.recovered_end;
-            m.state != ServerState::Leader || is_current
-        });
+        let ready = metrics.wait_for(|m| m.state != ServerState::Leader || self.is_active(m));
         match tokio::time::timeout(ACTIVATION_TIMEOUT, ready).await {
             Ok(Ok(m)) if m.state == ServerState::Leader => Ok(m.current_term),
             _ => Err(SubmitFailure::NotLeader),
@@ -449,10 +451,13 @@ impl Node {
         }
         voter_progress.sort_by_key(|m| m.node_id);
         observer_progress.sort_by_key(|m| m.node_id);
+        // Just after a restart, a voter that lacks the recovered entries must not look current.
+        let committed = metrics.last_applied.max(self.recovered_end);
+        let committed = committed.map(|id| id.index).min(metrics.last_log_index);
         Some(QuorumDescription {
             leader: self.member.node_id,
             epoch: metrics.current_term as i32,
-            high_watermark: metrics.last_applied.map_or(0, |l| l.index as i64 + 1),
+            high_watermark: committed.map_or(0, |index| index as i64 + 1),
             voters: voter_progress,
             observers: observer_progress,
         })

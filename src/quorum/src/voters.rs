@@ -79,11 +79,11 @@ impl Node {
     /// Makes a process a member, or updates the leader's record of a member. Only on the leader.
     pub async fn add_member(&self, id: NodeId, member: Member) -> Result<(), MembershipError> {
         let _guard = self.membership_lock.lock().await;
-        if !self.leads_with_majority() {
+        let metrics = self.raft.metrics().borrow().clone();
+        if !self.leads_with_majority() || metrics.last_applied < self.recovered_end {
             return Err(MembershipError::NotLeader);
         }
-        let membership = self.raft.metrics().borrow().membership_config.clone();
-        let membership = membership.membership();
+        let membership = metrics.membership_config.membership();
         let votes = self.should_vote(&member);
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
 
@@ -342,7 +342,7 @@ impl Node {
         let mut images = self.image.clone();
         loop {
             let state = self.raft.metrics().borrow().clone();
-            if state.state == ServerState::Leader {
+            if self.is_active(&state) {
                 let committed_votes = images.borrow_and_update().voters.clone();
                 let membership = state.membership_config.membership();
                 let unwanted = |id: &NodeId| {

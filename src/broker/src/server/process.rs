@@ -283,7 +283,8 @@ async fn await_users(quorum: Arc<Quorum>, pages: Arc<Pages>) {
         return;
     }
     // A leader of an older release confirms no image.
-    while quorum.current_image(CONFIRMATION).await.is_none() && !quorum.has_active_leader() {}
+    let has_other_leader = || quorum.has_active_leader() && !quorum.is_active_controller();
+    while quorum.current_image(CONFIRMATION).await.is_none() && !has_other_leader() {}
     pages.note_users_known();
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use openraft::ServerState;
 use strandline_metadata::controller::{Answer, Command, Refusal};
 use strandline_metadata::{ClusterImage, CommandExtension, ControllerCommand};
 use thiserror::Error;
@@ -80,10 +79,12 @@ impl Quorum {
         Ok(())
     }
 
-    /// The term in which this process is the active controller, if it is.
+    /// The term in which this process is the active controller, if it is. Its image is then current.
     pub fn active_controller_term(&self) -> Option<u64> {
         let metrics = self.node.raft.metrics().borrow().clone();
-        (metrics.state == ServerState::Leader).then_some(metrics.current_term)
+        self.node
+            .is_active(&metrics)
+            .then_some(metrics.current_term)
     }
 
     /// Commits a decision that this process has made as the active controller of `term`. Fails

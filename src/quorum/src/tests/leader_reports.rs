@@ -69,6 +69,7 @@ async fn a_leader_that_has_restarted_confirms_and_decides_only_with_every_commit
             count += 1;
             write(&cluster.running[&leader], &format!("k{count}")).await;
         }
+        let committed = cluster.running[&leader].image().applied_index as i64;
         let others = || (1..=3).filter(|id| *id != leader);
         for id in others().chain([leader]) {
             cluster.stop(id).await;
@@ -77,11 +78,22 @@ async fn a_leader_that_has_restarted_confirms_and_decides_only_with_every_commit
             cluster.restart(id).await;
         }
         let restarted = &cluster.running[&leader];
-        if round % 2 == 0 {
-            restarted.current_image(PATIENCE).await.unwrap();
-        } else {
+        match round % 3 {
+            0 => drop(restarted.current_image(PATIENCE).await.unwrap()),
             // This changes nothing, so no commit brings the image up to date.
-            write(restarted, "first").await;
+            1 => write(restarted, "first").await,
+            _ => {
+                let description = cluster.description().await;
+                assert!(description.high_watermark > committed, "{description:?}");
+                // On a busy machine, another member may have been elected.
+                let is_ready = |q: &Quorum| {
+                    q.active_controller_term().is_some()
+                        || q.image().applied_index > committed as u64
+                };
+                cluster
+                    .wait_for(leader, "a controller acts", is_ready)
+                    .await;
+            }
         }
         assert_eq!(configs(restarted), count + 1, "round {round}");
     }
