@@ -451,13 +451,10 @@ impl Node {
         }
         voter_progress.sort_by_key(|m| m.node_id);
         observer_progress.sort_by_key(|m| m.node_id);
-        // Just after a restart, a voter that lacks the recovered entries must not look current.
-        let committed = metrics.last_applied.max(self.recovered_end);
-        let committed = committed.map(|id| id.index).min(metrics.last_log_index);
         Some(QuorumDescription {
             leader: self.member.node_id,
             epoch: metrics.current_term as i32,
-            high_watermark: committed.map_or(0, |index| index as i64 + 1),
+            high_watermark: metrics.last_applied.map_or(0, |l| l.index as i64 + 1),
             voters: voter_progress,
             observers: observer_progress,
         })

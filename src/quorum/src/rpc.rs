@@ -214,6 +214,17 @@ pub struct QuorumDescription {
     pub observers: Vec<MemberProgress>,
 }
 
+impl QuorumDescription {
+    /// The end of the leader's log. Just after the leader's restart, the high watermark is far below it.
+    #[doc(hidden)]
+    pub fn leaders_end(&self) -> i64 {
+        let leader = self.voters.iter().find(|v| v.node_id == self.leader);
+        leader
+            .map_or(0, |v| v.log_end_offset)
+            .max(self.high_watermark)
+    }
+}
+
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct MemberProgress {
     #[n(0)]

@@ -178,7 +178,7 @@ impl StopCheck {
         let is_current = |voter: &&MemberProgress| {
             is_reachable(quorum, voter)
                 && !hung.contains(&voter.node_id)
-                && quorum.high_watermark.saturating_sub(voter.log_end_offset) <= MAX_VOTER_LAG
+                && quorum.leaders_end().saturating_sub(voter.log_end_offset) <= MAX_VOTER_LAG
         };
         let others = quorum.voters.iter().filter(|v| v.node_id != self.node.0);
         let (current, missing): (Vec<_>, Vec<_>) = others.partition(is_current);

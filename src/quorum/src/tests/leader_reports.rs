@@ -84,7 +84,7 @@ async fn a_leader_that_has_restarted_confirms_and_decides_only_with_every_commit
             1 => write(restarted, "first").await,
             _ => {
                 let description = cluster.description().await;
-                assert!(description.high_watermark > committed, "{description:?}");
+                assert!(description.leaders_end() > committed, "{description:?}");
                 // On a busy machine, another member may have been elected.
                 let is_ready = |q: &Quorum| {
                     q.active_controller_term().is_some()

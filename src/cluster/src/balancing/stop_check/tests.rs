@@ -190,6 +190,16 @@ fn the_quorum_keeps_a_majority_of_current_voters() {
 }
 
 #[test]
+fn a_voter_is_behind_also_while_a_restarted_leader_knows_no_high_watermark() {
+    let mut cluster = Cluster::new(3, 1);
+    cluster.quorum.high_watermark = 0;
+    assert_eq!(cluster.text(2, StopRule::Available), "ok");
+    cluster.member(3).log_end_offset = 10;
+    let found = cluster.text(2, StopRule::Available);
+    assert!(found.ends_with("down or behind: 3"), "{found}");
+}
+
+#[test]
 fn a_node_stops_alone_only_while_every_other_is_up_and_in_sync() {
     let mut cluster = Cluster::new(5, 1);
     cluster.put(0, &[1, 2, 3], &[1, 2]);
