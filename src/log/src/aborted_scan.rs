@@ -15,6 +15,12 @@ use crate::producer_state::ProducerState;
 use crate::segment::Segment;
 use crate::transaction_index::AbortedTransaction;
 
+#[cfg(test)]
+thread_local! {
+    /// Whether a scan of this thread has warned of an index.
+    pub(crate) static REPORTED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// A replay of batches in order.
 pub(crate) struct AbortedScan {
     pub producers: ProducerState,
@@ -31,6 +37,8 @@ struct Abort {
     entry: AbortedTransaction,
     /// Without records, the marker needs no entry.
     has_records: bool,
+    /// A cleaner has found no records of the transaction, and has dropped its entry. A snapshot may still have it open.
+    is_cleaned: bool,
     /// An entry that begins below might hide records of the producer's previous transaction.
     earliest_offset: Offset,
 }
@@ -82,6 +90,7 @@ impl AbortedScan {
         self.aborts.push(Abort {
             entry,
             has_records: aborted.is_some(),
+            is_cleaned: header.delete_horizon_ms().is_some(),
             earliest_offset: earliest_offset.min(entry.first_offset),
         });
     }
@@ -95,14 +104,21 @@ impl AbortedScan {
         };
         let by_marker = known.iter().flatten();
         let by_marker: HashMap<_, _> = by_marker.map(|known| (known.last_offset, *known)).collect();
-        let entries = self.aborts.drain(..).filter_map(|abort| {
+        let (mut entries, mut expected) = (Vec::new(), Vec::new());
+        for abort in self.aborts.drain(..) {
             let known = by_marker.get(&abort.entry.last_offset).copied();
-            let known = known.filter(|known| abort.accepts(known));
-            known.or(abort.has_records.then_some(abort.entry))
-        });
-        let entries: Vec<_> = entries.collect();
-        if known.as_ref() != Some(&entries) {
+            let fitting = known.filter(|known| abort.accepts(known));
+            let entry = fitting.or(abort.has_records.then_some(abort.entry));
+            // The cleaner may have been the leader's, so the entry is written in any case.
+            entries.extend(entry);
+            expected.extend(entry.filter(|_| known.is_some() || !abort.is_cleaned));
+        }
+        if known.as_ref() != Some(&expected) {
             warn!(path = %index.path.display(), "the transaction index of a segment is rebuilt");
+            #[cfg(test)]
+            REPORTED.set(true);
+        }
+        if known.as_ref() != Some(&entries) {
             index.replace(&entries).map_err(LogError::io(&index.path))?;
         }
         Ok(())

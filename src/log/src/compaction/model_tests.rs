@@ -137,6 +137,16 @@ fn run(seed: u64) {
 fn flush_and_restart(log: &mut TestLog) {
     crate::scenario_tests::flush(&mut log.log);
     log.restart();
+    // Without the checksums, a start compares every index with its segment.
+    let checksums = log
+        .directory
+        .path()
+        .join(crate::transaction_checksums::CHECKPOINT);
+    if checksums.exists() {
+        std::fs::remove_file(checksums).unwrap();
+        log.restart();
+    }
+    assert!(!crate::aborted_scan::REPORTED.get(), "an intact index");
 }
 
 #[test]

@@ -5,6 +5,8 @@ use strandline_wire::batch::{BatchHeader, TransactionResult};
 
 use super::test_log::{RETENTION_MS, TestLog, batches, offsets, open};
 use crate::Relocation;
+use crate::aborted_scan::REPORTED;
+use crate::transaction_checksums::CHECKPOINT;
 
 const SEGMENT_BYTES: u64 = 1000;
 
@@ -25,6 +27,26 @@ fn a_transaction_that_is_open_in_a_snapshot_stays_ended_when_its_marker_expires(
         log.restart();
         assert_eq!(log.log.last_stable_offset(), log.log.log_end_offset());
     }
+}
+
+#[test]
+fn an_entry_that_the_cleaner_has_dropped_is_not_reported_as_missing() {
+    let mut log = TestLog::new(SEGMENT_BYTES);
+    // The first segment stays too full to take up the second one.
+    log.write(&[("large", Some(&"x".repeat(800)))]);
+    log.transact(7, &[("a", Some("1"))]);
+    log.roll();
+    log.end(7, TransactionResult::Abort);
+    for _ in 0..2 {
+        log.produce(8, &[("a", Some(&"x".repeat(100)))]);
+        log.roll_and_clean();
+    }
+    let entries = |log: &TestLog| log.log.view().aborted_transactions(0, 99).unwrap().len();
+    assert_eq!(entries(&log), 0);
+    crate::scenario_tests::flush(&mut log.log);
+    let _ = std::fs::remove_file(log.directory.path().join(CHECKPOINT));
+    log.restart();
+    assert_eq!((entries(&log), REPORTED.get()), (1, false));
 }
 
 #[test]
