@@ -8,6 +8,8 @@ use strandline_types::TopicIdPartition;
 
 /// How often the same partition is logged.
 const INTERVAL: Duration = Duration::from_secs(60);
+/// An error that outdated metadata can cause is logged only after this time.
+const GRACE: Duration = Duration::from_secs(5);
 /// The errors of further partitions are not logged.
 const MAX_PARTITIONS: usize = 1000;
 
@@ -15,9 +17,29 @@ const MAX_PARTITIONS: usize = 1000;
 #[derive(Default)]
 pub(super) struct FollowErrorLog {
     logged: HashMap<TopicIdPartition, (Instant, u64)>,
+    /// The first and the latest of each partition's errors that have a grace period.
+    tolerated: HashMap<TopicIdPartition, (Instant, Instant)>,
 }
 
 impl FollowErrorLog {
+    /// Notes an error that may end by itself, and returns whether it has outlasted its grace period.
+    pub(super) fn lasts(&mut self, id: TopicIdPartition, now: Instant) -> bool {
+        let is_recent = |latest: Instant| now.saturating_duration_since(latest) < GRACE;
+        if !self
+            .tolerated
+            .get(&id)
+            .is_some_and(|(_, at)| is_recent(*at))
+        {
+            self.tolerated.retain(|_, (_, at)| is_recent(*at));
+            if self.tolerated.len() >= MAX_PARTITIONS {
+                return true;
+            }
+        }
+        let (first, latest) = self.tolerated.entry(id).or_insert((now, now));
+        *latest = now;
+        !is_recent(*first)
+    }
+
     /// Counts an error. If the error must be logged, returns the number of suppressed errors before
     /// it.
     pub(super) fn note(&mut self, id: TopicIdPartition, now: Instant) -> Option<u64> {
@@ -67,6 +89,16 @@ mod tests {
         }
         assert_eq!(log.note(partition(0), second(60)), Some(59));
         assert_eq!(log.note(partition(0), second(61)), None);
+    }
+
+    #[test]
+    fn an_error_lasts_when_it_recurs_through_the_whole_grace_period() {
+        let mut log = FollowErrorLog::default();
+        let began = Instant::now();
+        let mut lasts = |id, second| log.lasts(partition(id), began + Duration::from_secs(second));
+        assert!(!lasts(0, 0) && !lasts(0, 4) && !lasts(1, 5));
+        assert!(lasts(0, 5) && lasts(0, 9));
+        assert!(!lasts(0, 14), "this error is a new one");
     }
 
     #[test]

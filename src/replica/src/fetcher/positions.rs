@@ -51,9 +51,7 @@ impl Fetcher {
                 .get(&id)
                 .filter(|p| p.fetches() && !self.tasks.has(id));
             let Some(partition) = partition.filter(|_| !self.backoff.contains_key(&id)) else {
-                if session.sent.contains_key(&id) {
-                    update.forgotten.push(id);
-                }
+                session.plan(id, None, &mut update);
                 continue;
             };
             let wait = must_wait(&self.parts, &self.tasks, partition, now).or_else(|| {
@@ -64,21 +62,15 @@ impl Fetcher {
             });
             if let Some(wait) = wait {
                 self.backoff.insert(id, now + wait);
-                if session.sent.contains_key(&id) {
-                    update.forgotten.push(id);
-                }
+                session.plan(id, None, &mut update);
                 continue;
             }
             let resynchronised = self.resynchronised.get(&id).copied();
-            match position(&self.parts, partition, self.leader, resynchronised) {
-                Some(position) if session.sent.get(&id) != Some(&position) => {
-                    update.positions.push((id, position));
-                }
-                Some(_) => {}
-                None => {
-                    session.changed.insert(id);
-                }
+            let position = position(&self.parts, partition, self.leader, resynchronised);
+            if position.is_none() {
+                session.changed.insert(id);
             }
+            session.plan(id, position, &mut update);
         }
         update
     }

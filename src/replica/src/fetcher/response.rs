@@ -18,6 +18,7 @@ use super::missing_marker::transaction_without_marker;
 use super::positions::{pauses_for_hang, throttle_of};
 use super::round::{BACKOFF, Fetcher};
 use super::tasks::Outcome;
+use crate::RemoteStateError;
 use crate::partition::{Partition, has_gaps};
 
 /// A partition of a fetch request, with the leader epoch that the request named.
@@ -167,8 +168,9 @@ impl Fetcher {
     }
 
     pub(super) fn note_outcome(&mut self, (requested, result): Outcome) {
+        let id = requested.partition.id();
         if result.is_err() {
-            self.resynchronised.remove(&requested.partition.id());
+            self.resynchronised.remove(&id);
         }
         match result {
             Ok(()) => {}
@@ -178,6 +180,12 @@ impl Fetcher {
             // A change of the leader is not a failure, so it is not logged.
             Err(FollowError::Partition(error))
                 if error.code() == ErrorCode::NotLeaderOrFollower =>
+            {
+                self.back_off(&requested, &error.to_string());
+            }
+            // This broker's metadata, or the log start in the response, may be a moment too old.
+            Err(error @ FollowError::RemoteState(RemoteStateError::NoSegment(_)))
+                if !self.error_log.lasts(id, Instant::now()) =>
             {
                 self.back_off(&requested, &error.to_string());
             }
