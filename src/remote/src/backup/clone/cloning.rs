@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use strandline_metadata::controller::{NewTopic, RecoveryCommand};
 use strandline_metadata::recovery::{POINT_TOPIC_KEY, PointRequest};
 use strandline_metadata::{ClusterImage, METADATA_TOPIC};
+use strandline_replica::wait_until_current;
 use strandline_tiering::restore_point::{PointKey, Tail, clone_of};
 use strandline_types::{
-    Offset, RemoteLogSegmentMetadata, TopicId, base64_id, is_internal_topic, validate_topic_name,
+    BrokerId, Offset, RemoteLogSegmentMetadata, TopicId, base64_id, is_internal_topic,
+    validate_topic_name,
 };
 use uuid::Uuid;
 
@@ -19,6 +21,7 @@ use super::source::{Defect, Source};
 use crate::backup::error::RecoveryError;
 use crate::backup::restore_point::requests::{ListedPoint, finished_point};
 use crate::backup::restore_point::schedule::recovery_warning;
+use crate::upload::replica::leader_of;
 use crate::{Recovery, ensure};
 
 /// An election may make the source unavailable in a fresh restore point.
@@ -29,6 +32,10 @@ const MAX_ENTRIES: usize = 100_000;
 
 /// The leaders have this long, and a second for each MiB of the tails.
 const DOWNLOAD_SECONDS: u64 = 60;
+
+/// After its download, a leader compares its log with the remote segments.
+const TAKEOVER_LIMIT: Duration = Duration::from_secs(10);
+const TAKEOVER_POLL: Duration = Duration::from_millis(5);
 
 /// The response of `/tier/clone` and `/tier/undelete`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -286,6 +293,22 @@ impl Recovery {
         };
         let subject = "the leaders of the new topic, which keep downloading; see their logs";
         self.wait_for(subject, limit, is_done).await?;
+        // The topic is complete, and a client repeats a request that comes too early.
+        let _ = tokio::time::timeout(TAKEOVER_LIMIT, self.wait_for_takeovers(&report.topic)).await;
         Ok(report)
+    }
+
+    /// As after CreateTopics, this broker then serves the partitions that it should lead.
+    async fn wait_for_takeovers(&self, topic: &str) {
+        wait_until_current(&self.node, &self.partitions).await;
+        let own = Some(BrokerId(self.node.id()));
+        for partition in self.partitions.of_topic(topic) {
+            while leader_of(&self.image(), partition.id()) == own
+                && !partition.is_leader()
+                && !partition.is_offline()
+            {
+                tokio::time::sleep(TAKEOVER_POLL).await;
+            }
+        }
     }
 }
