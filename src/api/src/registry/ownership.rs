@@ -6,7 +6,7 @@ use futures::future::join_all;
 use kafka_protocol::messages::ListGroupsRequest;
 use serde_json::{Value, json};
 use strandline_metadata::controller::{Command, ConfigChange, ConfigOperation, Refusal};
-use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION};
+use strandline_metadata::features::{LEVEL_5, STRANDLINE_VERSION, check_level};
 use strandline_metadata::registry::{RegistryCommand, SCHEMAS_TOPIC};
 use strandline_metadata::{ClusterImage, CommandExtension, ConfigResource, ControllerCommand};
 use strandline_node::security::peer::Peer;
@@ -24,6 +24,8 @@ use crate::{Call, RequestHandler};
 /// The protocol of the group in which Confluent's registry and Karapace elect their writer.
 const REGISTRY_PROTOCOL: &str = "sr";
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the confirmation of a level that is too low. A controller of an older release gives none.
+const LEVEL_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
@@ -77,6 +79,12 @@ pub(super) fn require_claim(image: &ClusterImage) -> Result<(), Outcome> {
 }
 
 pub(super) async fn submit(call: &Call, command: RegistryCommand) -> Result<(), SubmitError> {
+    // A controller of an older release cannot decode the command, and so names no level.
+    let check = || check_level(&call.services.node.quorum.image(), std::iter::once(LEVEL_5));
+    if check().is_err() {
+        call.services.node.quorum.current_image(LEVEL_WAIT).await;
+        check().map_err(SubmitError::Refused)?;
+    }
     let command = ControllerCommand::Extension(CommandExtension::Registry(Box::new(command)));
     call.services
         .node
