@@ -6,6 +6,7 @@ use crate::coordinators::transactions::producer;
 use crate::recovery::*;
 use crate::remote::manifest_pages::objects;
 use crate::replica::compaction_settings::set;
+use crate::replica::log_starts::{delete_records, try_delete_records};
 use crate::server::restore::{run, serve};
 use crate::*;
 
@@ -53,7 +54,7 @@ pub async fn read(broker: &TestBroker, topic: &str) -> Option<Vec<String>> {
     let (mut client, mut lines, mut offset, end) = (
         broker.client().await,
         Vec::new(),
-        0,
+        offset_of(broker, topic, EARLIEST).await,
         offset_of(broker, topic, LATEST).await,
     );
     while offset < end {
@@ -164,6 +165,33 @@ async fn a_topic_with_pages_and_more_keys_than_memory_is_altered_to_compact() {
         post(&broker, "/tier/scrub").await["faults"],
         serde_json::json!([])
     );
+    broker.stop().await;
+}
+
+/// These are the steps of "Limits" in docs/TIERED-STORAGE.md.
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_continues_after_a_lost_segment_is_deleted_with_the_earlier_records() {
+    let mut broker = TestBroker::start_tiered(&[CLEANER]).await;
+    let (_, live) = history(&broker, &SMALL, 100, 5).await;
+    wait_for_offset(&broker, "t", EARLIEST_LOCAL, 400).await;
+    broker.stop().await;
+    let mut paths = objects(&broker, "log");
+    paths.sort();
+    std::fs::remove_file(&paths[1]).unwrap();
+    serve(&mut broker, "t").await;
+    set(&broker, TOPIC_RESOURCE, "t", &COMPACT).await;
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    let (code, _) = try_delete_records(&mut connection, "t", 0, 100).await;
+    assert_eq!(code, strandline_wire::ErrorCode::PolicyViolation.code());
+    let deletable = [
+        ("retention.ms", "-1"),
+        ("retention.bytes", "-1"),
+        ("cleanup.policy", "compact,delete"),
+    ];
+    set(&broker, TOPIC_RESOURCE, "t", &deletable).await;
+    delete_records(&mut connection, "t", 0, 100).await;
+    set(&broker, TOPIC_RESOURCE, "t", &COMPACT).await;
+    becomes(&broker, "t", &live).await;
     broker.stop().await;
 }
 

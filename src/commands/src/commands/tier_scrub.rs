@@ -1,10 +1,16 @@
 //! `strandline tier scrub`: has one broker check the objects of the whole cluster, step by step.
 
+use std::convert::Infallible;
+use std::time::{Duration, Instant};
+
 use indicatif::ProgressBar;
 use strandline_broker::restore::{FaultKind, ScrubReport};
 use strandline_tiering::store::is_throttling;
 
 use crate::http_get::Pages;
+
+/// A step reads 64 MiB, or one larger object.
+const SLOW_STEP: Duration = Duration::from_secs(20);
 
 #[derive(clap::Args)]
 pub struct TierScrub {
@@ -55,16 +61,28 @@ async fn pass(arguments: &TierScrub) -> Result<ScrubReport, String> {
             ("topic", arguments.topic.as_deref()),
             ("cursor", report.next.as_deref()),
         ];
-        let step = arguments
-            .pages
-            .call(method, "/tier/scrub", &parameters)
-            .await?;
+        let step = tokio::select! {
+            step = arguments.pages.call(method, "/tier/scrub", &parameters) => step?,
+            never = report_delay(&bar) => match never {},
+        };
         report.add(step);
         bar.set_length(report.total_segments);
         bar.set_position(report.segments);
         if report.next.is_none() {
             return Ok(report);
         }
+    }
+}
+
+/// The broker repeats the requests that a store leaves without a response, which takes minutes.
+async fn report_delay(bar: &ProgressBar) -> Infallible {
+    let began = Instant::now();
+    loop {
+        tokio::time::sleep(SLOW_STEP).await;
+        let seconds = began.elapsed().as_secs();
+        bar.suspend(|| {
+            eprintln!("waiting: no progress for {seconds} s; `strandline tier status` shows whether the store responds");
+        });
     }
 }
 
