@@ -74,7 +74,14 @@ async fn a_leader_that_has_restarted_confirms_and_decides_only_with_every_commit
         for id in others().chain([leader]) {
             cluster.stop(id).await;
         }
-        for id in [leader].into_iter().chain(others()) {
+        cluster.restart(leader).await;
+        if round == 5 {
+            // Alone, it cannot know that its recovered entries are committed.
+            let alone = &cluster.running[&leader];
+            let reported = alone.describe().await.map_or(0, |q| q.high_watermark);
+            assert!(reported <= alone.image().applied_index as i64 + 1);
+        }
+        for id in others() {
             cluster.restart(id).await;
         }
         let restarted = &cluster.running[&leader];

@@ -24,7 +24,7 @@ pub(super) struct FollowErrorLog {
 impl FollowErrorLog {
     /// Notes an error that may end by itself, and returns whether it has outlasted its grace period.
     pub(super) fn lasts(&mut self, id: TopicIdPartition, now: Instant) -> bool {
-        let is_recent = |latest: Instant| now.saturating_duration_since(latest) < GRACE;
+        let is_recent = |latest: Instant| now.saturating_duration_since(latest) < INTERVAL;
         if !self
             .tolerated
             .get(&id)
@@ -37,7 +37,14 @@ impl FollowErrorLog {
         }
         let (first, latest) = self.tolerated.entry(id).or_insert((now, now));
         *latest = now;
-        !is_recent(*first)
+        now.saturating_duration_since(*first) >= GRACE
+    }
+
+    /// The partition's next error gets a new grace period.
+    pub(super) fn note_success(&mut self, id: TopicIdPartition) {
+        if !self.tolerated.is_empty() {
+            self.tolerated.remove(&id);
+        }
     }
 
     /// Counts an error. If the error must be logged, returns the number of suppressed errors before
@@ -97,8 +104,10 @@ mod tests {
         let began = Instant::now();
         let mut lasts = |id, second| log.lasts(partition(id), began + Duration::from_secs(second));
         assert!(!lasts(0, 0) && !lasts(0, 4) && !lasts(1, 5));
-        assert!(lasts(0, 5) && lasts(0, 9));
-        assert!(!lasts(0, 14), "this error is a new one");
+        assert!(lasts(0, 5) && lasts(0, 30));
+        assert!(!lasts(0, 90), "this error is a new one");
+        log.note_success(partition(0));
+        assert!(!log.lasts(partition(0), began + Duration::from_secs(99)));
     }
 
     #[test]

@@ -173,7 +173,7 @@ impl Fetcher {
             self.resynchronised.remove(&id);
         }
         match result {
-            Ok(()) => {}
+            Ok(()) => self.error_log.note_success(id),
             Err(error @ FollowError::StartUndecided) => {
                 self.back_off(&requested, &error.to_string());
             }
