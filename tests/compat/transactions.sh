@@ -87,10 +87,22 @@ copied_while_brokers_die() {
         copier $partition 2000
     done
     for partition in 0 1 2; do
-        check "transactions: copier $partition copies the rest" ends_well "copier-$partition"
+        check "transactions: copier $partition copies the rest" copies_to_the_end $partition
         check "transactions: every value of partition $partition is there once, in order" cmp "$WORK/input.$partition" <(committed_values output $partition)
     done
     check "transactions: aborted records are in the log, too" [ "$(kcat -b "$BOOTSTRAP" -C -t output -o beginning -e -q -X isolation.level=read_uncommitted | wc -l)" -gt $((3 * COPIED)) ]
+}
+
+# A copier sends batches of 512 bytes, which takes minutes on a busy machine. So the deadline applies to each commit.
+copies_to_the_end() {
+    while lives "copier-$1"; do
+        wait_for ends_or_commits "$1" "$(committed_by "$1")" || return 1
+    done
+    ends_well "copier-$1"
+}
+
+ends_or_commits() {
+    not lives "copier-$1" || commits_more_than "$@"
 }
 
 # ends_well NAME: what `launch` has started ends by itself, with status 0.
