@@ -45,6 +45,7 @@ PINS = {
     "Apache Kafka 4": ("pom.xml", maven("kafka_2.13")),
     "Apache Kafka 3": ("ecosystem/kafka3/pom.xml", maven("kafka_2.13")),
     "Kubernetes": ("../deploy/run", "kubernetes-server="),
+    "Kubernetes on one node": ("../deploy/run", "kubernetes-server="),
     "Versity Gateway": ("stores.sh", "versitygw@v"),
     "gofakes3": ("stores.sh", "gofakes3@v"),
     "rclone": ("stores.sh", "rclone@v"),

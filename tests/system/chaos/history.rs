@@ -431,8 +431,8 @@ pub async fn run(options: &Options, faults: &[Nemesis], number: u64) -> Result<S
     if let Err(error) = struck {
         return history.cluster.conclude(Err(error));
     }
-    if options.relay {
-        crate::relay::check(&history.store)?;
-    }
-    history.end().await
+    let relayed = options.relay.then(|| crate::relay::check(&history.store));
+    // A history that has relayed too little may still have lost records.
+    let ended = history.end().await?;
+    relayed.transpose().map(|_| ended)
 }

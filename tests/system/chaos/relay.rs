@@ -51,7 +51,8 @@ pub async fn disturb(options: &Options, bootstrap: &str, store: &S3Server, seed:
         ]);
         // The cluster may be down.
         drop(tokio::task::spawn_blocking(move || command.status()).await);
-        let deletes = random.random_bool(0.15);
+        // Lost objects end the relay for up to two minutes, which is longer than a short history.
+        let deletes = random.random_bool(0.15) && read_sections(store) >= MIN_SECTIONS;
         for _ in 0..100 {
             if deletes {
                 store.remove("/relay/");
@@ -61,8 +62,12 @@ pub async fn disturb(options: &Options, bootstrap: &str, store: &S3Server, seed:
     }
 }
 
+fn read_sections(store: &S3Server) -> usize {
+    store.count("GET", "/relay/")
+}
+
 pub fn check(store: &S3Server) -> Result<(), String> {
-    let sections = store.count("GET", "/relay/");
+    let sections = read_sections(store);
     println!("  {sections} sections of relay objects were read");
     (sections >= MIN_SECTIONS)
         .then_some(())
