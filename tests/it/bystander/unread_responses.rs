@@ -16,7 +16,8 @@ async fn descriptions_that_are_read_slowly_keep_nobody_from_large_responses() {
     let (mut broker, mut bystander) = broker_with_bystander(&[small_buffer]).await;
     let request = frame_of("job", ApiKey::DescribeConfigs, 3, &settings(50));
     let offenders = slow_readers(&broker, 40, &request.repeat(4).into());
-    for mebibytes in [16, 32, 48] {
+    // Each step has its own time limit, because a busy machine needs seconds for each response.
+    for mebibytes in (4..=48).step_by(4) {
         eventually("the responses fill the pool", || async {
             (used(&broker, "answers-without-records").await > mebibytes << 20).then_some(())
         })
