@@ -87,6 +87,8 @@ pub(crate) struct Scheduler {
     /// Only time has passed since the last search for a decision. A search visits every reader, and
     /// each waiting fetch repeats its demand several times a second.
     is_settled: bool,
+    /// The last search has left a stalled reader without memory, so later demands wait behind it.
+    has_backlog: bool,
 }
 
 impl Scheduler {
@@ -157,11 +159,13 @@ impl Scheduler {
 
     /// A fetch has asked for the stream.
     pub fn ask(&mut self, id: StreamId, demand: Demand, now_ms: u64) {
-        let was_settled = self.is_settled;
+        let (was_settled, has_backlog) = (self.is_settled, self.has_backlog);
         let mut is_repeated = true;
         self.change(id, |stream, reader| {
+            // A stall makes every waiting fetch late. A search for each would make the next
+            // repetitions late too, and the broker would never catch up.
             is_repeated = stream.demand == demand
-                && now_ms < stream.asked_ms + PAUSED_MS
+                && (has_backlog || now_ms < stream.asked_ms + PAUSED_MS)
                 && !reader.has_paused(stream);
             reader.ask(stream, demand, now_ms);
         });
@@ -259,6 +263,7 @@ impl Scheduler {
                 .filter(|one| one.is_within_share && one.bytes <= space_bytes(one))
                 .min_by_key(|one| one.ticket),
         };
+        self.has_backlog = stalled.is_some() && next.is_none();
         if let Some(next) = next {
             return Some(self.grant(
                 next.stream,

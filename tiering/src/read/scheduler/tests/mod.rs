@@ -345,3 +345,45 @@ fn a_download_that_hangs_leaves_the_credit_to_the_other_partitions() {
         }
     }
 }
+
+/// A search visits every reader, under a lock that the threads of all connections need.
+#[test]
+fn waiting_fetches_that_a_stall_has_made_late_cause_no_search_each() {
+    for readers in [1_000, 3_000] {
+        let mut scheduler = Scheduler::new(8 * MIB);
+        let demand = Demand {
+            missing_bytes: MIB,
+            ahead_bytes: 0,
+        };
+        let streams: Vec<_> = (0..readers).map(|id| (id, scheduler.open(id, 0))).collect();
+        for (reader, stream) in &streams {
+            scheduler.request_again(*stream, MIB);
+            scheduler.ask(*stream, demand, 0);
+            scheduler.end_pass(*reader);
+        }
+        while scheduler.decide(0).is_some() {}
+        // The downloads hang, and a round of all fetches takes longer than a pause.
+        let round_ms = 2 * PAUSED_MS;
+        let mut searches = 0;
+        for (reader, stream) in &streams {
+            let now_ms = PAUSED_MS / 2 + reader * round_ms / readers;
+            if scheduler.streams.contains_key(stream) {
+                scheduler.ask(*stream, demand, now_ms);
+                scheduler.end_pass(*reader);
+                searches += u64::from(!scheduler.is_settled);
+                while scheduler.decide(now_ms).is_some() {}
+            }
+        }
+        assert!(searches <= round_ms / SEARCH_INTERVAL_MS, "{searches}");
+
+        let newcomer = scheduler.open(readers, 1);
+        let now_ms = PAUSED_MS / 2 + round_ms;
+        scheduler.ask(newcomer, demand, now_ms);
+        scheduler.end_pass(readers);
+        let decision = scheduler.decide(now_ms);
+        assert!(
+            matches!(decision, Some(Decision::Grant { stream, .. }) if stream == newcomer),
+            "another tenant does not wait behind them: {decision:?}"
+        );
+    }
+}
