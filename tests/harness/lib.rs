@@ -32,6 +32,7 @@ pub use cluster::{PartitionState, TestCluster};
 pub use forwarder::Forwarder;
 pub use isolation::{in_own_process, with_flush_shim};
 pub use logs::logged;
+pub use priority::level_priorities;
 pub use process::{BrokerProcess, Signal};
 pub use requests::{
     commit_of, frame, frame_from, produce_idempotently, produce_of, topic_name, unlimited_fetch,

@@ -11,7 +11,7 @@ use rustix::process::{Pid, getpriority_process, setpriority_process};
 const BACKGROUND_NICE: i32 = 10;
 
 /// New threads and child processes inherit the priority.
-pub(crate) fn level_priorities() {
+pub fn level_priorities() {
     static LEVELLED: Once = Once::new();
     // A thread may start another one before its own turn.
     LEVELLED.call_once(|| while lower_threads() > 0 {});

@@ -163,6 +163,10 @@ async fn main() -> ExitCode {
         eprintln!("--secured: {error}");
         return ExitCode::FAILURE;
     }
+    if options.relay {
+        // The clients and the other brokers would starve the relay, which then falls back.
+        strandline_tests::level_priorities();
+    }
     let named: Option<Vec<Nemesis>> = options.faults.iter().map(|f| Nemesis::named(f)).collect();
     let faults = match named {
         None => {
