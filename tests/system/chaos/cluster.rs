@@ -368,7 +368,9 @@ impl Cluster {
 
     /// Takes everything from a node that is down: its disk, and what lies beside its metadata.
     pub fn wipe(&self, id: i32) -> Result<(), String> {
-        self.disk(id)?.heal(DiskFault::Dies)?;
+        if let Some(disk) = self.disks.get(&id) {
+            disk.heal(DiskFault::Dies)?;
+        }
         let data = self.data_directory(id);
         let failed = |e: std::io::Error| format!("{}: {e}", data.display());
         for entry in fs::read_dir(&data).map_err(failed)? {

@@ -257,7 +257,8 @@ impl History {
         self.cluster.conclude(result)
     }
 
-    async fn heal_and_compare(&mut self) -> Result<Summary, String> {
+    /// Leaves all nodes stopped. The caller concludes the cluster.
+    pub async fn heal_and_compare(&mut self) -> Result<Summary, String> {
         self.network.heal()?;
         self.store.heal();
         for id in self.cluster.all_ids() {

@@ -25,6 +25,7 @@ mod purged;
 mod reborn;
 mod relay;
 mod replicas;
+mod restored;
 mod secured;
 mod shims;
 mod silence;

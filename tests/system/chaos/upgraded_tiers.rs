@@ -199,6 +199,8 @@ fn end_of(records: &BTreeMap<i64, String>) -> i64 {
 pub struct UpgradedTiers {
     /// Keeps every record, in manifest pages and remote segments.
     paged: Topic,
+    /// Still has the manifest page of the previous release when the cluster is restored.
+    archived: Topic,
     /// Has `retention.bytes`.
     expiring: Topic,
     /// Keeps every record on the disks. Its tiering is enabled and disabled in each step.
@@ -213,11 +215,15 @@ impl UpgradedTiers {
         let retention = [REMOTE_ONLY, ("retention.bytes", RETENTION.0)];
         let mut tiers = Self {
             paged: Topic::create(addresses, "paged", 1, &[REMOTE_ONLY]).await?,
+            archived: Topic::create(addresses, "archived", 1, &[REMOTE_ONLY]).await?,
             expiring: Topic::create(addresses, "expiring", 3, &retention).await?,
             toggled: Topic::create(addresses, "toggled", 3, &[]).await?,
             disabled: Topic::create(addresses, "disabled", 1, &[]).await?,
         };
-        tiers.paged.upload_a_page(store).await?;
+        tokio::try_join!(
+            tiers.paged.upload_a_page(store),
+            tiers.archived.upload_a_page(store)
+        )?;
         tiers.disabled.upload(STEP_SEGMENTS).await?;
         tiers.disabled.configure(&DISABLE).await?;
         tiers
@@ -270,7 +276,8 @@ impl UpgradedTiers {
     }
 
     /// Continues the remote logs of the previous release, and deletes its manifest page.
-    pub async fn finish(mut self, store: &S3Server) -> Result<(), String> {
+    pub async fn finish(&mut self, store: &S3Server) -> Result<(), String> {
+        self.archived.upload(STEP_SEGMENTS).await?;
         self.paged.upload_a_page(store).await?;
         self.step(store).await?;
         self.disabled.configure(&[ENABLE[0], REMOTE_ONLY]).await?;
@@ -287,5 +294,16 @@ impl UpgradedTiers {
             .await?;
         let starts = self.paged.compare(|end| end - RETENTION.1).await?;
         self.paged.await_deletion(store, &starts).await
+    }
+
+    /// Compares the records that retention must keep, in a cluster that is restored after [`Self::finish`].
+    pub async fn compare_kept(&mut self) -> Result<(), String> {
+        for topic in [&mut self.archived, &mut self.toggled, &mut self.disabled] {
+            topic.compare(|_| 0).await?;
+        }
+        for topic in [&mut self.paged, &mut self.expiring] {
+            topic.compare(|end| end - RETENTION.1).await?;
+        }
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Rolling upgrades under load: every node goes to the new release and back, one after the other and in any order, until the operator
 //! raises the level. Some nodes are killed instead of stopped, and some die while others restart. `tests/run upgrade` builds the two
-//! releases. `upgraded_tiers` works on tiered topics after each restart.
+//! releases. `upgraded_tiers` works on tiered topics after each restart. At last, `restored` rebuilds the cluster from its bucket.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::history::{History, Summary};
 use crate::measures::{begin_probing, print_times};
 use crate::nemesis::Nemesis;
+use crate::restored::lose_and_restore;
 use crate::upgraded_tiers::UpgradedTiers;
 use crate::workload::PROBE;
 use crate::{Options, RECOVERY};
@@ -96,7 +97,14 @@ async fn history(
     }
     tiers.finish(&history.store).await?;
     history.wait_for_progress().await?;
-    history.end().await
+    let ending = async {
+        let summary = history.heal_and_compare().await?;
+        lose_and_restore(&mut history.cluster, &options.binary).await?;
+        tiers.compare_kept().await?;
+        Ok(summary)
+    };
+    let result = ending.await;
+    history.cluster.conclude(result)
 }
 
 /// Restarts every node on a release.
