@@ -164,7 +164,12 @@ impl<'a> Broker<'a> {
     }
 
     fn start(binary: &'a Path, data: &Path) -> Self {
-        let broker = Self::empty(binary, data, &[]);
+        // The cost report omits a saving that is a tiny part of the bill. At the usual prices, the
+        // bill for this test's requests would hide the saving on its few megabytes after 40 s.
+        let prices = data.with_file_name("prices.json");
+        fs::write(&prices, r#"{"bucket_gb_month": 1000}"#).unwrap();
+        let prices = format!("strandline.cost.prices.file={}", prices.display());
+        let broker = Self::empty(binary, data, &["--override", &prices]);
         broker.run(&format!(
             "demo --bytes 4000000 --bootstrap {}",
             broker.bootstrap
