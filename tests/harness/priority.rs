@@ -1,7 +1,7 @@
 //! Gives all threads of a test process the same CPU priority.
 //!
 //! A broker lowers the priority of its uploads, remote reads and compaction. The brokers of several
-//! tests share a process, so one busy test would starve that work in all the others.
+//! tests share the CPUs, so one busy test would starve that work in all the others.
 
 use std::sync::Once;
 

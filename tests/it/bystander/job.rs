@@ -91,11 +91,14 @@ impl Job {
         self.responses.load(Ordering::Relaxed)
     }
 
+    /// Each response has its own time limit.
     pub(super) async fn wait_for_responses(&self, count: usize) {
-        eventually("the job gets responses", || async {
-            (self.responses() >= count).then_some(())
-        })
-        .await;
+        for next in 1..=count {
+            eventually("the job gets a response", || async {
+                (self.responses() >= next).then_some(())
+            })
+            .await;
+        }
     }
 
     /// In a queue by arrival, `request` would end only after one response to each connection of the

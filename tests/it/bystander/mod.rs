@@ -33,12 +33,32 @@ mod tables;
 mod time_seeks;
 mod unread_responses;
 
+use std::cell::OnceCell;
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
+
 use strandline_tests::{Bystander, TestBroker};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub(crate) use gathered_flushes::SETTINGS as GATHERING_SETTINGS;
 
+/// Waits until fewer offenders run than the machine has cores. Each can keep a core busy, and more
+/// would make the brokers of the other tests miss their deadlines. The turn ends with the test's thread.
+async fn wait_for_turn() {
+    static CORES: LazyLock<Semaphore> =
+        LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
+    thread_local! {
+        static TURN: OnceCell<SemaphorePermit<'static>> = const { OnceCell::new() };
+    }
+    if TURN.with(|turn| turn.get().is_none()) {
+        let permit = CORES.acquire().await.unwrap();
+        TURN.with(|turn| turn.set(permit)).unwrap();
+    }
+}
+
 /// Starts a broker with a topic `t` for the offender, and a bystander that has begun to work.
 async fn broker_with_bystander(properties: &[(&str, &str)]) -> (TestBroker, Bystander) {
+    wait_for_turn().await;
     let transactions = [
         ("transaction.state.log.num.partitions", "3"),
         ("transaction.state.log.replication.factor", "1"),

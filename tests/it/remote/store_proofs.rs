@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use strandline_client::Connection;
 use strandline_tests::{Fault, S3Server, TestBroker, eventually};
 
+use crate::cluster::three_brokers::set_configs;
 use crate::*;
 
 /// A bit that is flipped on the way up, and a page that says 200. The store verifies a checksum, or knows none.
@@ -261,12 +263,15 @@ async fn a_hung_upload_is_given_up_in_proportion_to_its_bytes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_one_partition_overlap_and_leave_no_gap() {
     let s3 = S3Server::start().await;
-    let (mut broker, mut client) = tiered_on(&s3, &TIERED).await;
+    let (mut broker, mut client) = tiered_on(&s3, &[TIERED[1]]).await;
     // Eleven segments of two objects, each call 200 ms late: one after the other they take nine seconds.
     let late = Fault::SlowFirstByte(Duration::from_millis(200));
     s3.inject("*", "segments", u32::MAX, late);
     s3.inject("PUT", "00000000000000000180-", 1, Fault::Forbidden);
     let values = produce(&mut client, "t", 1000, 200).await;
+    // All segments wait at once, however slowly they were written.
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    set_configs(&mut connection, 2, "t", &[TIERED[0], TIERED[2]]).await;
     offloaded(&mut client, "t").await;
     assert!(s3.most_at_once() >= 4, "{}", s3.most_at_once());
     s3.heal();

@@ -34,6 +34,7 @@ pub struct Node {
 impl Node {
     pub fn new() -> Self {
         static NODES: AtomicU8 = AtomicU8::new(100);
+        strandline_tests::level_priorities();
         let [.., high, low] = std::process::id().to_be_bytes();
         let node = Self {
             directory: tempfile::tempdir().unwrap(),

@@ -192,10 +192,15 @@ async fn the_login_of_an_endpoint_is_in_no_error_of_the_store() {
                 + "strandline.remote.restore.point.interval.ms=1000"),
         );
         node.start();
+        let http = format!("--http={}:9644", node.host);
+        // A slow check of the store ends after the start.
+        eventually("the broker uses the prefix", || {
+            let listed = node.run(&["tier", "orphans", &http]).ok();
+            listed.filter(|text| !text.contains("was not listed"))
+        });
         for method in ["GET", "PUT"] {
             store.inject(method, "", u32::MAX, Fault::Forbidden);
         }
-        let http = format!("--http={}:9644", node.host);
         let mut text = eventually("the store fails", || {
             node.run(&["tier", "orphans", &http]).err()
         });
