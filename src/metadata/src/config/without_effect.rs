@@ -110,7 +110,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
     (
         "log.segment.delete.delay.ms",
-        "files are deleted at once; readers keep what they have open",
+        "files are removed or recycled at once; readers keep what they have open",
     ),
     (
         "num.replica.fetchers",

@@ -98,7 +98,7 @@ async fn can_stop(State(pages): State<Arc<Pages>>, Query(query): Query<StopQuery
     .await
 }
 
-/// As `/cluster/can-stop`, and a yes takes the lease to stop for `duration_ms`.
+/// As `/cluster/can-stop`, and a yes takes the lease to stop for `duration_ms`. Below level 5, `has_lease` is false.
 async fn take_lease(State(pages): State<Arc<Pages>>, Query(query): Query<LeaseQuery>) -> Response {
     let LeaseQuery {
         node,

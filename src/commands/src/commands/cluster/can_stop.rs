@@ -28,6 +28,7 @@ pub struct CanStop {
     #[arg(long)]
     alone: bool,
     /// With a yes, take a lease, so that no other node of the same role gets a yes until this one has restarted and is in sync.
+    /// Below strandline.version 5, or without the right to change the cluster, a yes comes with a warning and no lease.
     #[arg(long)]
     lease: bool,
     /// The time after which the lease expires. Stop the node within this time.
