@@ -3,6 +3,8 @@
 use super::*;
 use crate::recovery::scrub::scrub;
 use crate::recovery::{ON_REQUEST, finish, lose, post, take_point};
+use crate::remote::manifest_pages::TINY_SEGMENTS;
+use crate::replica::log_starts::delete_records;
 use crate::server::restore::{run, serve};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,6 +133,37 @@ async fn a_restore_and_a_salvage_bring_back_the_records_and_the_table() {
         assert_eq!(status().await["waits_for_restore"], false);
         broker.stop().await;
     }
+}
+
+/// A salvage marks all files for examination. A run without a limit would wait for the hung file.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_examines_only_some_salvaged_files_before_it_rewrites_those_that_do_not_fit() {
+    let s3 = S3Server::start().await;
+    let mut broker = TestBroker::start_on_s3(&s3.endpoint(), &[ON_REQUEST]).await;
+    let configs = [&TINY_SEGMENTS[..], &[PARQUET]].concat();
+    filled(&broker, "t", &configs, 2000).await;
+    for offset in [499, 999, 1499, 1989] {
+        wait_for_offset(&broker, "t", LATEST_TIERED, offset).await;
+    }
+    lose(&mut broker).await;
+    s3.remove("restore-points/");
+    run(&broker.settings(), |_| {}).await.unwrap();
+    let keys = |suffix| Vec::from_iter(s3.keys().into_iter().filter(|key| key.ends_with(suffix)));
+    let salvaged = keys(".log");
+    let hang = strandline_tests::Fault::Hang;
+    s3.inject("GET", &keys(".side")[195], u32::MAX, hang);
+    serve(&mut broker, "t").await;
+    let mut connection = Connection::open(&broker.address()).await.unwrap();
+    delete_records(&mut connection, "t", 0, 5).await;
+    // The examination may have reached the hung file already, and a restart begins it again.
+    broker.stop().await;
+    serve(&mut broker, "t").await;
+    eventually("the first file is rewritten", || async {
+        keys(".log").into_iter().find(|key| !salvaged.contains(key))
+    })
+    .await;
+    s3.heal();
+    broker.stop().await;
 }
 
 /// A restore point keeps the faulty files in the bucket.
