@@ -183,7 +183,7 @@ async fn cluster_led_by_broker_1() -> TestCluster {
 }
 
 /// Requests the reassignment of the topic's only partition, through the first of `replicas`.
-async fn reassign(cluster: &TestCluster, topic: &str, replicas: &[i32]) {
+pub(crate) async fn reassign(cluster: &TestCluster, topic: &str, replicas: &[i32]) {
     use m::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     let ids = replicas.iter().copied().map(m::BrokerId).collect();
     let moved = ReassignableTopic::default()
