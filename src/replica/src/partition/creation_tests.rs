@@ -10,6 +10,27 @@ use super::table_tests::{Node, contains, create, paths};
 /// Set in the child process in which a test may use up all file descriptors.
 const ALONE: &str = "STRANDLINE_TEST_IS_ALONE";
 
+/// Whether this is the test's own process. If not, runs the test in one.
+pub(super) fn is_alone(name: &str) -> bool {
+    if std::env::var_os(ALONE).is_none() {
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.arg(name).env(ALONE, "1").output();
+        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(stdout.contains(" 1 passed"), "{stdout}");
+        return false;
+    }
+    let limit = Rlimit {
+        current: Some(200),
+        ..getrlimit(Resource::Nofile)
+    };
+    setrlimit(Resource::Nofile, limit).unwrap();
+    true
+}
+
+pub(super) fn take_descriptors() -> Vec<File> {
+    std::iter::from_fn(|| File::open("/dev/null").ok()).collect()
+}
+
 async fn expect_creation(mut node: Node) {
     node.apply(Vec::new()).await;
     node.append("record").await;
@@ -21,21 +42,12 @@ async fn expect_creation(mut node: Node) {
 /// Each number of spare file descriptors lets another step fail, up to the first flush.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_is_created_when_there_are_file_descriptors_again() {
-    if std::env::var_os(ALONE).is_none() {
-        let name = "a_new_replica_is_created_when_there_are_file_descriptors_again";
-        let mut child = Command::new(std::env::current_exe().unwrap());
-        let output = child.arg(name).env(ALONE, "1").output();
-        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
-        return assert!(stdout.contains(" 1 passed"), "{stdout}");
+    if !is_alone("a_new_replica_is_created_when_there_are_file_descriptors_again") {
+        return;
     }
-    let limit = Rlimit {
-        current: Some(200),
-        ..getrlimit(Resource::Nofile)
-    };
-    setrlimit(Resource::Nofile, limit).unwrap();
     for spare in 0.. {
         let mut node = Node::new();
-        let mut taken: Vec<_> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+        let mut taken = take_descriptors();
         taken.truncate(taken.len() - spare);
         node.apply(create(1)).await;
         drop(taken);

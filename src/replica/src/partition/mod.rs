@@ -65,6 +65,8 @@ mod watch;
 mod checkpoint_tests;
 #[cfg(test)]
 mod creation_tests;
+#[cfg(all(test, target_os = "linux"))]
+mod flusher_tests;
 #[cfg(test)]
 mod mailbox_tests;
 #[cfg(test)]

@@ -50,23 +50,20 @@ pub(super) fn paths(parent: &Path) -> [PathBuf; 2] {
     [parent.join("a"), parent.join("b")]
 }
 
-fn start(parent: &Path) -> Arc<PartitionManager> {
-    let dirs = LogDirs::open(
-        &paths(parent),
-        NODE.0,
-        Some("c"),
-        ReservedSpace::default(),
-        parent,
-    )
-    .unwrap();
+fn start(parent: &Path, reserved: ReservedSpace) -> Arc<PartitionManager> {
+    let dirs = LogDirs::open(&paths(parent), NODE.0, Some("c"), reserved, parent).unwrap();
     let (requests, _) = mpsc::unbounded_channel();
     Arc::new(PartitionManager::new(NODE, dirs, 1, requests).unwrap())
 }
 
 impl Node {
     pub fn new() -> Self {
+        Self::with_space(ReservedSpace::default())
+    }
+
+    pub fn with_space(reserved: ReservedSpace) -> Self {
         let parent = tempfile::tempdir().unwrap();
-        let manager = start(parent.path());
+        let manager = start(parent.path(), reserved);
         Self {
             parent,
             manager,
@@ -91,7 +88,7 @@ impl Node {
         self.manager.shutdown().await;
         self.parent = copy;
         crash(self.parent.path());
-        self.manager = start(self.parent.path());
+        self.manager = start(self.parent.path(), ReservedSpace::default());
     }
 
     pub fn get(&self) -> Option<Arc<Partition>> {
@@ -283,7 +280,7 @@ async fn a_log_that_failed_to_open_stays_offline_and_unchanged_over_restarts() {
         node.manager.write_checkpoints();
         if stop == 1 {
             node.manager.shutdown().await;
-            node.manager = start(node.parent.path());
+            node.manager = start(node.parent.path(), ReservedSpace::default());
         } else {
             node.kill_and_start(|_| {}).await;
         }
