@@ -129,3 +129,53 @@ fn print_report(report: &ScrubReport, label: &str) {
         repaired.count()
     );
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Set in the child process whose standard error the test reads.
+    const ALONE: &str = "STRANDLINE_TEST_IS_ALONE";
+
+    /// Leaves the first step without a response, and lets 21 s pass on a paused clock.
+    async fn scrub_without_progress() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let arguments = TierScrub {
+            repair: false,
+            topic: None,
+            json: false,
+            pages: Pages {
+                http: Some(listener.local_addr().unwrap().to_string()),
+                command_config: None,
+            },
+        };
+        let stall = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.read_u8().await.unwrap();
+            tokio::time::pause();
+            tokio::time::sleep(Duration::from_secs(21)).await;
+        };
+        tokio::select! {
+            _ = run(arguments) => {}
+            () = stall => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn a_step_without_progress_prints_a_line() {
+        if std::env::var_os(ALONE).is_some() {
+            return Box::pin(scrub_without_progress()).await;
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["a_step_without_progress_prints_a_line", "--no-capture"]);
+        let output = child.env(ALONE, "1").output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        let lines = stderr.matches("waiting: no progress for").count();
+        assert!(output.status.success() && lines == 1, "{stderr}");
+    }
+}
