@@ -6,6 +6,7 @@ use futures::future::join_all;
 use strandline_tests::TestCluster;
 
 use super::*;
+use crate::recovery::request;
 use crate::replica::compaction_settings::set;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,6 +198,23 @@ async fn below_level_5_a_registration_names_the_upgrade() {
     let upgrade = "upgrade --feature strandline.version=5";
     assert!(run_tool(&broker.address(), "kafka-features", upgrade).await);
     assert_eq!(registry.register("s", &numbered(1)).await, 1);
+}
+
+/// The paused controller stands for one of an older release, which cannot decode the command.
+#[tokio::test(flavor = "multi_thread")]
+async fn below_level_5_a_broker_names_the_upgrade_without_its_controller() {
+    let cluster = TestCluster::start_apart(1, &[]).await;
+    let downgrade = "downgrade --feature strandline.version=4";
+    assert!(run_tool(&cluster.address(1), "kafka-features", downgrade).await);
+    cluster.create_on(TOPIC, &[1]).await;
+    cluster.wait_for(TOPIC, "a leader", |_| true).await;
+    let _paused = cluster.pause_quorum_member(cluster.controllers()[0]).await;
+    let (status, body) = request(&cluster.http_address(1), "POST /registry/adopt", "").await;
+    let upgrade = "kafka-features upgrade --feature strandline.version=5";
+    assert!(
+        status == 422 && body.to_string().contains(upgrade),
+        "{status}: {body}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
