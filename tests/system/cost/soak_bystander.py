@@ -37,7 +37,8 @@ JAVA = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dor
 MAX_SECONDS = {"acknowledged": 3, "arrived": 5}
 # Every partition has a replica on the slow disk, so these limits count its flushes. A write waits for the follower's running fetch and
 # for its own, and each fetch waits for the running flush and for its own. A roll adds eight flushes, and the soak's topics roll every
-# five seconds. A record then waits for the running transaction and for its own, which have eight writes each.
+# five seconds. The journal's expiry adds six, once a minute. A record then waits for the running transaction and for its own, which
+# have eight writes each.
 MAX_FLUSHES = {"acknowledged": 25, "arrived": 200}
 
 

@@ -35,6 +35,8 @@ mod scan;
 mod segment_file;
 mod settling;
 #[cfg(test)]
+mod settling_tests;
+#[cfg(test)]
 pub(crate) mod shortage_tests;
 #[cfg(test)]
 mod tests;
@@ -560,7 +562,8 @@ impl Journal {
     }
 
     fn clear(&mut self) -> Result<(), LogError> {
-        self.settled()?;
+        // Commits would wait for one flush after the other, and that of the file system covers them all.
+        self.settling.interrupt(&self.directory)?;
         self.named.clear();
         self.buffers.write_all()?;
         if !self.has_files() {

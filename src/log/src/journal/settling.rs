@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
@@ -12,12 +13,15 @@ use crate::segment::Segment;
 /// One more thread flushes for each so many segments.
 const SEGMENTS_PER_THREAD: usize = 128;
 const MOST_THREADS: usize = 8;
+const RECYCLED_THREADS: usize = 48;
 
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     /// Empty once all of them are flushed.
     segments: Arc<[Weak<Segment>]>,
-    thread: Option<JoinHandle<Result<(), LogError>>>,
+    /// Returns whether it has flushed all of them.
+    thread: Option<JoinHandle<Result<bool, LogError>>>,
+    pub is_interrupted: Arc<AtomicBool>,
 }
 
 impl Settling {
@@ -41,14 +45,14 @@ impl Settling {
         if self.is_complete() || self.thread.is_some() {
             return Ok(());
         }
-        let segments = self.segments.clone();
+        let (segments, is_interrupted) = (self.segments.clone(), self.is_interrupted.clone());
         #[expect(clippy::disallowed_methods, reason = "`wait` joins it")]
         let started = std::thread::Builder::new()
             .name("journal".into())
-            .spawn(move || settle(&segments));
+            .spawn(move || settle(&segments, &is_interrupted));
         match started {
             Ok(thread) => self.thread = Some(thread),
-            Err(_) => self.end(settle(&self.segments))?,
+            Err(_) => self.end(settle(&self.segments, &self.is_interrupted))?,
         }
         Ok(())
     }
@@ -62,8 +66,16 @@ impl Settling {
         self.end(thread.join().unwrap_or_else(panicked))
     }
 
+    /// As [`Settling::wait`], but begins no further segment, so that the turn may stay incomplete.
+    pub fn interrupt(&mut self, directory: &Path) -> Result<(), LogError> {
+        self.is_interrupted.store(true, Ordering::Release);
+        let ended = self.wait(directory);
+        self.is_interrupted.store(false, Ordering::Release);
+        ended
+    }
+
     /// Follows a flush of the file system, of which the marks of recycled files learn nothing.
-    /// Covers `others`, and the segments of a flush that was postponed.
+    /// Covers `others`, and the segments of a flush that was postponed or interrupted.
     pub fn flush_recycled<'a>(
         &'a self,
         others: impl Iterator<Item = &'a Weak<Segment>>,
@@ -71,12 +83,15 @@ impl Settling {
         let is_recycled =
             |s: &&Weak<Segment>| s.upgrade().is_some_and(|s| s.recycled.is_recycled());
         let all = others.chain(self.segments.iter());
-        settle(&all.filter(is_recycled).cloned().collect::<Vec<_>>())
+        let recycled: Vec<_> = all.filter(is_recycled).collect();
+        // Commits wait meanwhile, and these files have nothing more to write.
+        flush_each(&recycled, RECYCLED_THREADS, |segment| flush(segment))
     }
 
-    fn end(&mut self, result: Result<(), LogError>) -> Result<(), LogError> {
+    fn end(&mut self, result: Result<bool, LogError>) -> Result<(), LogError> {
         match result {
-            Ok(()) => self.segments = Arc::default(),
+            Ok(true) => self.segments = Arc::default(),
+            Ok(false) => {}
             Err(error) if error.postpones_flush() => {}
             Err(error) => return Err(error),
         }
@@ -85,16 +100,24 @@ impl Settling {
 }
 
 /// Flushes segments a few at a time: a flush of the whole file system would hold up those of the journal for longer.
-fn settle(segments: &[Weak<Segment>]) -> Result<(), LogError> {
+fn settle(segments: &[Weak<Segment>], is_interrupted: &AtomicBool) -> Result<bool, LogError> {
     let threads = segments.len().div_ceil(SEGMENTS_PER_THREAD);
     flush_each(segments, threads.min(MOST_THREADS), |segment| {
-        let Some(segment) = segment.upgrade() else {
+        if is_interrupted.load(Ordering::Acquire) {
             return Ok(());
-        };
-        match segment.sync() {
-            // The partition has left this directory.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            flushed => flushed.map_err(LogError::io(&segment.log_path)),
         }
-    })
+        flush(segment)
+    })?;
+    Ok(!is_interrupted.load(Ordering::Acquire))
+}
+
+fn flush(segment: &Weak<Segment>) -> Result<(), LogError> {
+    let Some(segment) = segment.upgrade() else {
+        return Ok(());
+    };
+    match segment.sync() {
+        // The partition has left this directory.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        flushed => flushed.map_err(LogError::io(&segment.log_path)),
+    }
 }

@@ -307,7 +307,7 @@ fn no_acknowledged_batch_is_lost_with_the_power_and_none_comes_back() {
 }
 
 /// A directory with a segment, and a journal that has ranges of it.
-fn with_open_journal() -> (tempfile::TempDir, PathBuf, FlushJournal) {
+pub(super) fn with_open_journal() -> (tempfile::TempDir, PathBuf, FlushJournal) {
     let mut world = World::new(1);
     let mut log = world.partitions.remove(0).log;
     for number in 0..20 {
