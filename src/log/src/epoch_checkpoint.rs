@@ -70,6 +70,13 @@ impl EpochCheckpoint {
         self.store_unless(|stored, current| stored == current)
     }
 
+    /// Whether [`Self::store`] would write the file. Waits for a write that is in flight.
+    #[doc(hidden)]
+    pub fn is_outdated(&self) -> bool {
+        let stored = self.stored.lock();
+        stored.directory.is_some() && stored.epochs.as_ref() != Some(&**self.current.lock())
+    }
+
     /// Stops all writes: the directory's name may soon belong to another topic.
     pub fn close(&self) {
         self.stored.lock().directory = None;

@@ -159,7 +159,8 @@ impl Segment {
 
 /// Calls `flush` for all `segments`, from up to so many threads: the file system commits concurrent
 /// flushes together.
-pub(crate) fn flush_each<T: Sync>(
+#[doc(hidden)]
+pub fn flush_each<T: Sync>(
     segments: &[T],
     threads: usize,
     flush: impl Fn(&T) -> Result<(), LogError> + Sync,

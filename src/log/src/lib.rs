@@ -87,9 +87,9 @@ pub use epochs::LeaderEpochs;
 pub use error::{AppendError, FetchedError, LogError, ReadError};
 #[doc(hidden)]
 pub use first_segment::RemovedSegments;
-#[doc(hidden)]
-pub use flush::flush_logs;
 pub use flush::{SegmentFlush, flush_segments};
+#[doc(hidden)]
+pub use flush::{flush_each, flush_logs};
 #[doc(hidden)]
 pub use flushed_pages::FlushedPages;
 pub use index::{OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES};

@@ -10,6 +10,8 @@ mod fetch_sessions;
 mod full_pools;
 mod gathered_flushes;
 #[cfg(target_os = "linux")]
+mod hung_checkpoints;
+#[cfg(target_os = "linux")]
 mod hung_disks;
 #[cfg(target_os = "linux")]
 mod hung_metadata_logs;

@@ -41,7 +41,7 @@ pub(crate) async fn lead_with(cluster: &TestCluster, id: i32) {
 }
 
 /// Writes other keys until each of the `replicas` has cleaned everything that the log has now.
-async fn compact(cluster: &TestCluster, leader: i32, replicas: &[i32]) {
+pub(crate) async fn compact(cluster: &TestCluster, leader: i32, replicas: &[i32]) {
     let end = cluster
         .client(leader)
         .await

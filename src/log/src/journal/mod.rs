@@ -148,7 +148,8 @@ impl FlushJournal {
     /// An error is final for the directory: after a failed flush the kernel may drop the dirty pages, so a second flush
     /// that succeeds proves nothing. The exception is [`LogError::postpones_flush`].
     pub fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-        self.0.lock().flush(segments)
+        let others = self.commit(segments)?;
+        others.into_iter().try_for_each(SegmentFlush::run)
     }
 
     /// As [`FlushJournal::flush`], but returns the flushes of the segments that the journal has not
@@ -331,11 +332,6 @@ impl Journal {
             settling: Settling::default(),
             frame: FrameWriter::default(),
         }
-    }
-
-    fn flush(&mut self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
-        let others = self.commit(segments)?;
-        others.into_iter().try_for_each(SegmentFlush::run)
     }
 
     fn has_ranges(&self, file: FileId) -> bool {

@@ -83,7 +83,9 @@ impl Settling {
         let is_recycled =
             |s: &&Weak<Segment>| s.upgrade().is_some_and(|s| s.recycled.is_recycled());
         let all = others.chain(self.segments.iter());
-        let recycled: Vec<_> = all.filter(is_recycled).collect();
+        let mut recycled: Vec<_> = all.filter(is_recycled).collect();
+        recycled.sort_unstable_by_key(|segment| segment.as_ptr());
+        recycled.dedup_by_key(|segment| segment.as_ptr());
         // Commits wait meanwhile, and these files have nothing more to write.
         flush_each(&recycled, RECYCLED_THREADS, |segment| flush(segment))
     }

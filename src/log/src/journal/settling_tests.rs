@@ -9,6 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use super::NAMES;
+use super::settling::Settling;
 use super::tests::with_open_journal;
 use crate::Segment;
 
@@ -54,4 +55,21 @@ fn a_removal_waits_only_for_the_running_flush_of_a_turn() {
     drop(running);
     assert_eq!(ended.recv_timeout(PATIENCE), Ok(true));
     assert!(!has_journal());
+}
+
+/// A removal can be postponed after its interruption, and the file of the turn is then still needed.
+#[test]
+fn an_interrupted_turn_is_complete_only_after_another_flush() {
+    let directory = tempfile::tempdir().unwrap();
+    let segment = Arc::new(Segment::open(directory.path(), 0).unwrap());
+    let mut settling = Settling::default();
+    // The interruption thus precedes the first flush.
+    settling.is_interrupted.store(true, Ordering::Release);
+    settling.begin([Arc::downgrade(&segment)].into()).unwrap();
+    settling.interrupt(directory.path()).unwrap();
+    assert!(!settling.is_complete());
+
+    settling.resume().unwrap();
+    settling.wait(directory.path()).unwrap();
+    assert!(settling.is_complete());
 }

@@ -24,6 +24,7 @@ pub(super) struct PendingAppend {
     partition: Arc<Partition>,
     /// Completes when the records are durable. `None` from then on.
     durable: Option<BoxFuture<'static, Outcome>>,
+    needs_checkpoint: bool,
 }
 
 impl PendingAppend {
@@ -52,10 +53,12 @@ impl PendingAppend {
         Some(Self {
             partition,
             durable: Some(durable.boxed()),
+            needs_checkpoint: false,
         })
     }
 
     pub fn after_checkpoint(&mut self, partitions: Arc<PartitionManager>) {
+        self.needs_checkpoint = true;
         let partition = self.partition.clone();
         let checkpoint = async move { partitions.run_and_checkpoint(&partition, |_| ()).await };
         self.durable = self
@@ -92,7 +95,8 @@ impl Fetcher {
                 self.parts.partitions.log_dirs.dirs.len() > 1 && began.elapsed() > MAX_FLUSH_WAIT;
             appends.retain_mut(|append| {
                 let partition = &append.partition;
-                let is_slow = has_others && (delays_other_disks || partition.waits_for_disk());
+                let has_own_work = append.needs_checkpoint || partition.waits_for_disk();
+                let is_slow = has_others && (delays_other_disks || has_own_work);
                 if is_slow && memory.is_none() {
                     memory = self.tasks.reserve(bytes).map(Arc::new);
                 }

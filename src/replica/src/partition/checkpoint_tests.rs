@@ -1,14 +1,16 @@
-//! Appends after a truncation whose checkpoint cannot be written.
+//! Checkpoints whose files are slow or cannot be written.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strandline_metadata::MetadataRecord;
 use strandline_types::Offset;
 use strandline_wire::ErrorCode;
 
 use super::mailbox_tests::batch;
-use super::table_tests::{Node, create};
+use super::table_tests::{Node, create, id, state};
 use super::{Acks, Partition};
 
 /// Writes of a file fail until this is dropped. A missing path does not fail the log directory.
@@ -101,5 +103,51 @@ async fn a_truncation_to_the_last_complete_checkpoint_replaces_a_partial_one() {
     drop(failing);
     truncate(&node, &partition, 3).await;
     assert_eq!(recovery_point(&node, &partition), 3);
+    node.manager.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_epochs_of_a_replica_do_not_wait_for_those_of_another() {
+    let mut node = Node::new();
+    let mut records = create(1);
+    records.extend((1..4).map(|partition| MetadataRecord::Partition {
+        topic_id: id(1),
+        partition,
+        state: state(),
+    }));
+    node.apply(records).await;
+    let log_dir = node.get().unwrap().log_dir();
+    let mut files = Vec::new();
+    for partition in node.manager.in_log_dir(log_dir) {
+        append(&partition, Acks::All).await.unwrap();
+        let home = &node.manager.log_dirs.dirs[log_dir].path;
+        files.push(home.join(format!(
+            "{}/leader-epoch-checkpoint",
+            partition.topic_partition
+        )));
+    }
+    let [first, second] = <[_; 2]>::try_from(files).unwrap();
+    assert!(!second.exists());
+    // The write of a named pipe waits for a reader.
+    let pipe = first.with_extension("tmp");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+
+    let manager = node.manager.clone();
+    let writing = tokio::task::spawn_blocking(move || manager.write_checkpoints());
+    let written = tokio::time::timeout(Duration::from_mins(1), async {
+        while !second.exists() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    let written = written.await;
+    std::fs::read(&pipe).unwrap();
+    writing.await.unwrap();
+    assert!(written.is_ok());
     node.manager.shutdown().await;
 }

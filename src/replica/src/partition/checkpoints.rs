@@ -8,15 +8,18 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions};
+use strandline_log::{LogDir, LogError, LogView, OffsetCheckpoint, OpenOptions, flush_each};
 use strandline_types::sync::Mutex;
 use strandline_types::{Offset, TopicPartition};
 
 use super::handle::Partition;
 use super::table::PartitionManager;
+
+/// The files of leader epochs that one directory writes at the same time.
+const EPOCH_THREADS: usize = 16;
 
 /// The checkpoints of one directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -272,11 +275,11 @@ impl PartitionManager {
         let before = writer.written();
         let mut now = DirectoryCheckpoints::default();
         let mut failures = WriteFailures::default();
-        for partition in replicas.iter() {
+        // Recovery does not read batches below a recovery point again, so their epochs must be on
+        // disk first.
+        for (partition, stored) in store_epochs_of_all(&replicas) {
             let tp = &partition.topic_partition;
-            // Recovery does not read batches below a recovery point again, so their epochs must be
-            // on disk first.
-            match partition.store_epochs() {
+            match stored {
                 Ok(view) => now.note(partition, &view),
                 Err(error) => {
                     partition.report(&error);
@@ -367,7 +370,29 @@ impl PartitionManager {
     }
 }
 
+/// A changed file takes two flushes, and a failover or a round of retention can change thousands.
+fn store_epochs_of_all(
+    replicas: &[Arc<Partition>],
+) -> impl Iterator<Item = (&Arc<Partition>, Result<Arc<LogView>, LogError>)> {
+    let jobs: Vec<_> = replicas.iter().map(|one| (one, OnceLock::new())).collect();
+    let outdated = jobs.iter().filter(|(one, _)| one.has_outdated_epochs());
+    // Each job keeps its own error.
+    let _ = flush_each(&Vec::from_iter(outdated), EPOCH_THREADS, |(one, result)| {
+        result.get_or_init(|| one.store_epochs());
+        Ok(())
+    });
+    jobs.into_iter().map(|(one, result)| {
+        let stored = result.into_inner();
+        (one, stored.unwrap_or_else(|| one.store_epochs()))
+    })
+}
+
 impl Partition {
+    fn has_outdated_epochs(&self) -> bool {
+        let checkpoint = self.epoch_checkpoint.get();
+        self.view().log_end_offset > 0 && checkpoint.is_some_and(|file| file.is_outdated())
+    }
+
     /// Writes the lineage where it has changed; returns a view whose epochs are on disk.
     fn store_epochs(&self) -> Result<Arc<LogView>, LogError> {
         let view = self.view();
