@@ -12,6 +12,7 @@ import json
 import os
 import re
 import statistics
+import struct
 import time
 from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
@@ -20,12 +21,14 @@ import soak_bystander
 from cluster import CLIENT, INTERVAL, Cluster, main, measured
 from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from machine import STRANDLINE, Machine, Node, sh
+from fetcher import text
+from machine import STRANDLINE, Machine, Node, sh, wait_for
 from proxy import Proxy
-from soak_disturbances import HISTORY, Disturbances
+from soak_disturbances import HISTORY, PORTS, Disturbances, connection, request
 from soak_warnings import judge_warnings
 
 SOURCE = "127.0.0.1:9094"
+METADATA = 3
 PROPERTIES = f"""
 {INTERVAL}=2000
 strandline.remote.restore.point.retention.ms=20000
@@ -82,8 +85,14 @@ Sample = dict[str, float]
 
 def http(node: Node, path: str, body: dict[str, object] | None = None, first_port: int = 9640) -> str:
     url = f"http://127.0.0.1:{first_port + node.number}{path}"
-    request = Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
-    return build_opener(ProxyHandler({})).open(request, timeout=60).read().decode()
+    asked = Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
+    return build_opener(ProxyHandler({})).open(asked, timeout=60).read().decode()
+
+
+def knows(port: int, topic: str) -> bool:
+    all_topics = request(METADATA, 1, struct.pack(">i", -1))
+    with connection(port, all_topics) as client, client.makefile("rb") as response:
+        return text(topic) in response.read(int.from_bytes(response.read(4)))
 
 
 def use(cluster: Cluster, topic: str, number: int) -> None:
@@ -91,14 +100,18 @@ def use(cluster: Cluster, topic: str, number: int) -> None:
     name = f"client{number}"
     producer = Producer({**cluster.client, **({"transactional.id": name} if number % 2 else {"enable.idempotence": True})})
     if number % 2:
+        # As with Kafka, librdkafka must abort its transaction if the coordinator does not know the topic yet.
+        wait_for("all nodes to know the topic", lambda: all(knows(port, topic) for port in PORTS))
         producer.init_transactions(60)
         producer.begin_transaction()
     errors = []
     for target, key in itertools.product([topic, "lasting0", "lasting1", "lasting2"], range(30)):
         producer.produce(target, os.urandom(500), b"%d" % key, on_delivery=lambda error, _: errors.append(error))
-    assert producer.flush(60) == 0 and not any(errors), errors
+    waiting = producer.flush(60)
+    # The commit comes first, because only its error names the cause of a failed transaction.
     if number % 2:
         producer.commit_transaction(60)
+    assert waiting == 0 and not any(errors), errors
     protocol = ["classic", "consumer"][number // 2 % 2]
     consumer = Consumer({**cluster.client, "group.id": name, "group.protocol": protocol, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic, f"lasting{number % 3}"])
