@@ -18,6 +18,8 @@ use crate::layout::{name_of, partition_of};
 use crate::model::{Isolation, TopicId};
 
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
+/// A clone takes a restore point first, and begins again if its caller has given up.
+const CLONE_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Client<'_> {
     /// The topic's id, as the keys of its objects have it.
@@ -105,7 +107,12 @@ pub(super) fn http_with(
     rest: &str,
 ) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, HTTP_TIMEOUT)?;
-    stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
+    let is_clone = path.starts_with("/tier/clone");
+    stream.set_read_timeout(Some(if is_clone {
+        CLONE_TIMEOUT
+    } else {
+        HTTP_TIMEOUT
+    }))?;
     let request =
         format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{rest}");
     stream.write_all(request.as_bytes())?;
